@@ -88,7 +88,7 @@ impl VaultConnection {
     pub fn local_address(&self) -> SocketAddr {
         match &self.route {
             Destination::Friend(forwarder) => forwarder.at(),
-            Destination::Place(server) => server.at(),
+            Destination::Place(server) => server.address(),
             Destination::Spread { server, .. } => server.at(),
         }
     }

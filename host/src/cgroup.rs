@@ -101,8 +101,7 @@ pub fn is_app(group: &Path) -> bool {
 }
 
 /// Returns the group of the app to which `group` belongs, or `group` itself if it belongs to no app.
-#[deprecated = "whole=>app_group_or_self"]
-pub fn whole(group: &Path) -> &Path {
+pub fn app_group_or_self(group: &Path) -> &Path {
     group.ancestors().filter(|above| is_app(above)).last().unwrap_or(group)
 }
 
@@ -182,11 +181,11 @@ mod tests {
             let group = app_group(&id, parent, is_systemd);
             assert_eq!(group, expected.replace("ID", &id));
             let part = Path::new(&group).join(format!("libpod-{}.scope/container", "f".repeat(64)));
-            assert_eq!(whole(&part), Path::new(&group));
+            assert_eq!(app_group_or_self(&part), Path::new(&group));
         }
 
         let service = Path::new("docker").join(&id);
-        assert_eq!(whole(&service), service);
+        assert_eq!(app_group_or_self(&service), service);
     }
 
     #[test]

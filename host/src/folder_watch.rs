@@ -11,8 +11,7 @@ use std::path::Path;
 use std::time::Duration;
 
 /// How long a thread sleeps if it has to poll.
-#[deprecated = "POLL_EVERY=>POLL_INTERVAL"]
-pub const POLL_EVERY: Duration = Duration::from_millis(500);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How many watches all our processes may have on one machine. Linux usually gives root 128, which systemd and
 /// containers need too.
@@ -39,10 +38,10 @@ impl FolderWatch {
 
     /// Returns when an entry may have been created or replaced since the last call, and after half a minute at most.
     pub fn wait(&self) {
-        let Some((events, _)) = &self.0 else { return std::thread::sleep(POLL_EVERY) };
+        let Some((events, _)) = &self.0 else { return std::thread::sleep(POLL_INTERVAL) };
         if let Err(e) = next_events(events) {
             tracing::debug!("can't wait for a folder to change: {e}");
-            std::thread::sleep(POLL_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 }

@@ -9,7 +9,7 @@ use std::io::Write;
 use std::process::{Output, Stdio};
 use std::time::Duration;
 use thermidor_api::states::{RadiatorState, ReplicaCondition, ServiceState};
-use thermidor_api::{Ask, Request, client, request};
+use thermidor_api::{Request, TypedRequest, client, request};
 use thermidor_model::heat::HeatReport;
 use thermidor_planner::voters::VOTERS_MAX;
 
@@ -25,7 +25,7 @@ const STATUS_MAX: Duration = Duration::from_secs(10);
 /// Asks for the status, and reads only the parts that every released version sends.
 struct StatusParts;
 
-impl Ask for StatusParts {
+impl TypedRequest for StatusParts {
     type Table = Request;
     type Response = Status;
 

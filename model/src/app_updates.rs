@@ -3,7 +3,7 @@
 use crate::name::{ServiceName, UnixMs};
 use crate::spec::{PartName, PartSpec};
 use crate::state::State;
-use crate::update::{TIMEOUT_DEFAULT_S, Update, UpdateEnd, UpdateWish, VersionChange, WAIT_DEFAULT_S};
+use crate::update::{TIMEOUT_DEFAULT_S, Update, UpdateEnd, UpdateOptions, VersionChange, WAIT_DEFAULT_S};
 use std::collections::BTreeMap;
 
 /// The labels with which a Compose file exempts a service from Watchtower's updates.
@@ -31,7 +31,7 @@ impl State {
         service: &ServiceName,
         mut changes: BTreeMap<PartName, VersionChange>,
         now_ms: UnixMs,
-    ) -> Option<UpdateWish> {
+    ) -> Option<UpdateOptions> {
         let app = self.declared_app(service).filter(|app| app.auto_update)?;
 
         // Parts with the same image keep the same version.
@@ -40,7 +40,7 @@ impl State {
         });
 
         let has_failed = |last: &Update| {
-            let tried = &last.wish.changes;
+            let tried = &last.options.changes;
             last.has_gone_back()
                 && !tried.is_empty()
                 && tried.iter().all(|(part, it)| changes.get(part) == Some(it))
@@ -50,7 +50,7 @@ impl State {
             |last: &Update| last.stage.end() == Some(UpdateEnd::StaysNew) && last.way_back(now_ms).is_some();
         let must_wait = self.updates.get(service).is_some_and(|last| has_failed(last) || awaits_person(last));
 
-        (!must_wait && !changes.is_empty()).then_some(UpdateWish {
+        (!must_wait && !changes.is_empty()).then_some(UpdateOptions {
             changes,
             wait_s: WAIT_DEFAULT_S,
             timeout_s: TIMEOUT_DEFAULT_S,
@@ -74,7 +74,7 @@ mod tests {
         state
     }
 
-    fn request(state: &State, new: &str) -> Option<UpdateWish> {
+    fn request(state: &State, new: &str) -> Option<UpdateOptions> {
         let change = VersionChange { image: "example/web:1".into(), old: Some("a".into()), new: new.into() };
         state.nightly_update(&ServiceName::new("wiki").unwrap(), [("web".to_owned(), change)].into(), 0)
     }
@@ -91,13 +91,13 @@ mod tests {
         let mut state = home(true, "true");
         let failed = Update {
             number: 1,
-            wish: request(&state, "b").unwrap(),
+            options: request(&state, "b").unwrap(),
             stage: UpdateStage::Over(UpdateEnd::WentBack),
             since_ms: 0,
             snapshot: None,
             keeps_data: false,
             undo: Default::default(),
-            why: Default::default(),
+            causes: Default::default(),
             applied: None,
         };
         state.updates.insert(ServiceName::new("wiki").unwrap(), failed);

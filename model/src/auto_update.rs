@@ -14,8 +14,7 @@ use std::collections::BTreeMap;
 const DAY_MS: u64 = 24 * 3_600_000;
 
 /// The image is built again at most this often.
-#[deprecated = "REBUILD_EVERY_MS=>REBUILD_INTERVAL_MS"]
-pub const REBUILD_EVERY_MS: u64 = 7 * DAY_MS;
+pub const REBUILD_INTERVAL_MS: u64 = 7 * DAY_MS;
 
 /// The bounds of the time for which a new image must stay healthy.
 const WAIT_MIN_S: u64 = 60;
@@ -67,7 +66,7 @@ impl State {
     pub fn auto_updated_services(&self) -> BTreeMap<ServiceName, u64> {
         let mail = self.mail_services().filter(|(_, settings)| !settings.features.auto_update_off);
         let two_probes = |interval_s: u64| (2 * interval_s).clamp(WAIT_MIN_S, WAIT_MAX_S);
-        let mail = mail.map(|(name, settings)| (name.clone(), two_probes(settings.probe_every_s)));
+        let mail = mail.map(|(name, settings)| (name.clone(), two_probes(settings.probe_interval_s)));
 
         let web = self.spec().and_then(|spec| spec.web_server());
         let web = web.filter(|(.., web)| !web.auto_update_off);
@@ -105,7 +104,7 @@ impl State {
 impl AutoUpdateRecord {
     pub fn is_due(&self, now_ms: UnixMs) -> bool {
         // A build that a power cut has ended does not count for the week.
-        let delay_ms = if self.is_building { DAY_MS } else { REBUILD_EVERY_MS };
+        let delay_ms = if self.is_building { DAY_MS } else { REBUILD_INTERVAL_MS };
         self.prepared.is_none() && self.begun_ms.is_none_or(|begun| now_ms.abs_diff(begun) >= delay_ms)
     }
 
@@ -160,10 +159,10 @@ impl AutoUpdateRecord {
     /// Returns an event if the prepared image was not even tried. An update that has failed has an event of its own.
     fn close(&mut self, last: Option<&Update>) -> Option<SecurityUpdateEvent> {
         let prepared = self.prepared.take()?;
-        let update = last.filter(|update| prepared.is_of(update))?;
+        let update = last.filter(|update| prepared.is_installed_by(update))?;
         match update.stage.end()? {
             UpdateEnd::Unchanged => {
-                return Some(SecurityUpdateEvent::NotTried { causes: update.why.clone() });
+                return Some(SecurityUpdateEvent::NotTried { causes: update.causes.clone() });
             }
             UpdateEnd::WentBack => self.failed = prepared.packages,
             UpdateEnd::Good | UpdateEnd::StaysNew => self.failed.clear(),
@@ -174,9 +173,8 @@ impl AutoUpdateRecord {
 
 impl PreparedImage {
     /// Whether this is the image that `update` installs.
-    #[deprecated = "is_of=>is_installed_by"]
-    pub fn is_of(&self, update: &Update) -> bool {
-        update.wish.changes.get(WHOLE_SERVICE) == Some(&self.change)
+    pub fn is_installed_by(&self, update: &Update) -> bool {
+        update.options.changes.get(WHOLE_SERVICE) == Some(&self.change)
     }
 }
 
@@ -213,7 +211,7 @@ mod tests {
     use crate::event::{Fact, MailEvent, MailEventKind, Weight};
     use crate::spec::{RecipeSpec, WebSpec};
     use crate::testing::{box_volume, last_fact, mail, mail_on, serving_home};
-    use crate::update::{FIRST_BUILD, StageResult, UpdateOrder, UpdateStage, UpdateWish};
+    use crate::update::{FIRST_BUILD, StageResult, UpdateOptions, UpdateOrder, UpdateStage};
 
     const IMAGE: &str = "thermidor/mail:1";
 
@@ -249,7 +247,7 @@ mod tests {
     /// Runs the update to an image, with these results of its stages, and closes it.
     fn try_image(state: &mut State, day: u64, prepared: PreparedImage, results: &[StageResult]) {
         let changes = [(WHOLE_SERVICE.to_owned(), prepared.change)].into();
-        let begin = UpdateOrder::Begin { wish: UpdateWish { changes, wait_s: 60, timeout_s: 600 } };
+        let begin = UpdateOrder::Begin { options: UpdateOptions { changes, wait_s: 60, timeout_s: 600 } };
         assert!(is_accepted(state, day, Command::Update { service: mail(), order: begin }));
 
         for result in results {
@@ -315,7 +313,7 @@ mod tests {
         );
 
         let expected = fact(SecurityUpdateEvent::NotTried {
-            causes: state.updates.values().next().unwrap().why.clone(),
+            causes: state.updates.values().next().unwrap().causes.clone(),
         });
         assert_eq!((last_fact(&state), expected.weight()), (&expected, Weight::Mail));
         assert!(build(&mut state, 17, &[("postfix", "2")]).is_some());

@@ -12,21 +12,16 @@ use std::collections::{BTreeMap, BTreeSet};
 const DAY_MS: u64 = 86_400_000;
 
 /// The default interval of backups.
-#[deprecated = "EVERY_DEFAULT_MS=>INTERVAL_DEFAULT_MS"]
-pub const EVERY_DEFAULT_MS: u64 = 3_600_000;
+pub const INTERVAL_DEFAULT_MS: u64 = 3_600_000;
 /// The default interval of test restores.
-#[deprecated = "TEST_RESTORE_DEFAULT_MS=>TEST_RESTORE_INTERVAL_DEFAULT_MS"]
-pub const TEST_RESTORE_DEFAULT_MS: u64 = 7 * DAY_MS;
+pub const TEST_RESTORE_INTERVAL_DEFAULT_MS: u64 = 7 * DAY_MS;
 /// The home itself is backed up after each change of its state, and at least this often.
-#[deprecated = "HOME_EVERY_MS=>HOME_INTERVAL_MS"]
-pub const HOME_EVERY_MS: u64 = 24 * 3_600_000;
+pub const HOME_INTERVAL_MS: u64 = 24 * 3_600_000;
 
 /// The default delay before a task is retried after a transient failure.
-#[deprecated = "RETRY_DEFAULT_MS=>RETRY_DELAY_DEFAULT_MS"]
-pub const RETRY_DEFAULT_MS: u64 = 120_000;
+pub const RETRY_DELAY_DEFAULT_MS: u64 = 120_000;
 /// The longest delay before such a retry.
-#[deprecated = "RETRY_MAX_MS=>RETRY_DELAY_MAX_MS"]
-pub const RETRY_MAX_MS: u64 = 2 * 3_600_000;
+pub const RETRY_DELAY_MAX_MS: u64 = 2 * 3_600_000;
 
 /// What home.yaml says about backups apart from each service's settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,8 +39,8 @@ pub struct HomeBackup {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupSpec {
     /// The interval between backups.
-    #[deprecated = "every_ms=>interval_ms"]
-    pub every_ms: u64,
+    #[serde(rename = "every_ms")]
+    pub interval_ms: u64,
     /// The friends and places that get full copies, in the order written.
     pub to: Vec<HomeName>,
     /// The friends that hold a share each. If it is empty, there are only the full copies of `to`.
@@ -54,8 +49,8 @@ pub struct BackupSpec {
     /// The times of day at which backups may begin. If it is empty, they may begin at any time.
     pub windows: Vec<Window>,
     /// The interval between test restores, or 0 if there are none.
-    #[deprecated = "drill_ms=>test_restore_interval_ms"]
-    pub drill_ms: u64,
+    #[serde(rename = "drill_ms")]
+    pub test_restore_interval_ms: u64,
     /// The delay before a task is retried after a transient failure. It doubles each time. It is also the delay after
     /// a start.
     #[serde(default = "retry_default")]
@@ -121,12 +116,12 @@ impl std::fmt::Display for Retention {
 impl Default for BackupSpec {
     fn default() -> Self {
         Self {
-            every_ms: EVERY_DEFAULT_MS,
+            interval_ms: INTERVAL_DEFAULT_MS,
             to: Vec::new(),
             spread: Vec::new(),
             windows: Vec::new(),
-            drill_ms: TEST_RESTORE_DEFAULT_MS,
-            retry_ms: RETRY_DEFAULT_MS,
+            test_restore_interval_ms: TEST_RESTORE_INTERVAL_DEFAULT_MS,
+            retry_ms: RETRY_DELAY_DEFAULT_MS,
             mode: None,
             exclude: Vec::new(),
             keep: Retention::default(),
@@ -171,7 +166,7 @@ impl BackupMode {
 }
 
 fn retry_default() -> u64 {
-    RETRY_DEFAULT_MS
+    RETRY_DELAY_DEFAULT_MS
 }
 
 /// A part of the day, in minutes since midnight, local time. If it ends before it begins, it includes midnight.
@@ -184,8 +179,7 @@ pub struct Window {
 }
 
 impl Window {
-    #[deprecated = "holds=>contains"]
-    pub fn holds(self, minute: u16) -> bool {
+    pub fn contains(self, minute: u16) -> bool {
         if self.from <= self.to {
             (self.from..self.to).contains(&minute)
         } else {
@@ -205,7 +199,7 @@ pub struct UploadLimit {
 impl UploadLimit {
     /// The lowest of the limits that apply at a minute of the day, in bytes a second.
     pub fn lowest(limits: &[Self], minute: u16) -> Option<u64> {
-        let applying = limits.iter().filter(|limit| limit.hours.is_none_or(|hours| hours.holds(minute)));
+        let applying = limits.iter().filter(|limit| limit.hours.is_none_or(|hours| hours.contains(minute)));
         applying.map(|limit| limit.bytes_s).min()
     }
 }
@@ -223,8 +217,7 @@ pub enum Subject {
 pub const HOME_ITSELF: &str = "home-itself";
 
 /// The names that no folder in a vault can have, because restic uses them for its own files.
-#[deprecated = "NOT_FOLDERS=>RESERVED_FOLDER_NAMES"]
-pub const NOT_FOLDERS: [&str; 6] = ["config", "data", "index", "keys", "locks", "snapshots"];
+pub const RESERVED_FOLDER_NAMES: [&str; 6] = ["config", "data", "index", "keys", "locks", "snapshots"];
 
 impl Subject {
     /// Returns the name that people see. The folder in a vault may have another name: see [`State::backup_folder`].
@@ -272,10 +265,10 @@ pub struct BackupFailure {
     pub since: UnixMs,
     /// The number of failures in a row.
     pub count: u32,
-    #[deprecated = "passes=>ends"]
-    pub passes: FailureEnds,
-    #[deprecated = "why=>error"]
-    pub why: String,
+    #[serde(rename = "passes")]
+    pub ends: FailureEnds,
+    #[serde(rename = "why")]
+    pub error: String,
     /// The error of an earlier attempt that still needs a person, although the last one has failed for another cause.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub earlier: Option<String>,
@@ -290,8 +283,8 @@ pub struct BackupFailure {
     pub ended_by: Evidence,
     /// Whether the last attempt's cause is transient, although an earlier cause needs a person.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[deprecated = "last_passes=>last_is_transient"]
-    pub last_passes: bool,
+    #[serde(rename = "last_passes")]
+    pub last_is_transient: bool,
     /// Set if the place itself could not be used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub place_fault: Option<PlaceFault>,
@@ -306,13 +299,13 @@ impl BackupFailure {
             at,
             since,
             count,
-            passes: ends,
-            why: error,
+            ends,
+            error,
             earlier: None,
             quota_used: false,
             names_command: false,
             ended_by: Evidence::Backup,
-            last_passes: false,
+            last_is_transient: false,
             place_fault: None,
         }
     }
@@ -321,13 +314,20 @@ impl BackupFailure {
     /// about the damage that was found on it.
     pub fn keeping_graver(self, earlier: Option<&Self>) -> Self {
         let Some(graver) = earlier else { return self };
-        let is_graver = graver.passes == FailureEnds::ByAPerson && self.passes == FailureEnds::ByItself;
+        let is_graver = graver.ends == FailureEnds::ByAPerson && self.ends == FailureEnds::ByItself;
         if !is_graver {
             return self;
         }
 
-        let earlier = Some(graver.earlier.as_ref().unwrap_or(&graver.why).clone());
-        Self { why: self.why, earlier, at: self.at, count: self.count, last_passes: true, ..graver.clone() }
+        let earlier = Some(graver.earlier.as_ref().unwrap_or(&graver.error).clone());
+        Self {
+            error: self.error,
+            earlier,
+            at: self.at,
+            count: self.count,
+            last_is_transient: true,
+            ..graver.clone()
+        }
     }
 
     /// Whether the place or friend has no room, which fails all backups there alike.
@@ -338,8 +338,8 @@ impl BackupFailure {
     /// The last error, and an earlier one that still needs a person.
     pub fn describe(&self) -> String {
         match &self.earlier {
-            Some(earlier) => format!("{}. Before that: {earlier}", self.why),
-            None => self.why.clone(),
+            Some(earlier) => format!("{}. Before that: {earlier}", self.error),
+            None => self.error.clone(),
         }
     }
 }
@@ -370,7 +370,7 @@ pub struct TestRestore {
 impl TestRestore {
     /// Whether the test has shown neither that the backup works nor that it is bad.
     pub fn is_inconclusive(&self) -> bool {
-        self.failure.as_ref().is_some_and(|it| self.did_not_start || it.passes == FailureEnds::ByItself)
+        self.failure.as_ref().is_some_and(|it| self.did_not_start || it.ends == FailureEnds::ByItself)
     }
 }
 
@@ -408,12 +408,12 @@ pub struct BackupRecord {
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub folders: BTreeSet<String>,
     /// The time of the last successful test restore.
-    #[deprecated = "drilled=>last_tested"]
-    pub drilled: Option<UnixMs>,
+    #[serde(rename = "drilled")]
+    pub last_tested: Option<UnixMs>,
     /// The last test restore. Its failure does not count as one of the backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[deprecated = "drill=>test_restore"]
-    pub drill: Option<TestRestore>,
+    #[serde(rename = "drill")]
+    pub test_restore: Option<TestRestore>,
     /// When old snapshots were last looked for and deleted.
     #[serde(default)]
     pub tidied: Option<UnixMs>,
@@ -435,8 +435,8 @@ pub struct BackupRecord {
     pub head: Option<HeadMark>,
     /// The results of challenging the vault for random ranges of packs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[deprecated = "asked=>challenges"]
-    pub asked: Option<ChallengeResults>,
+    #[serde(rename = "asked")]
+    pub challenges: Option<ChallengeResults>,
     /// The names of keys that belong to an old recovery kit. The vault has not been asked to delete them yet.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub old_keys: BTreeSet<String>,
@@ -482,8 +482,7 @@ impl BackupSize {
 }
 
 /// The most names of doubtful packs that are stored.
-#[deprecated = "DOUBTS_MAX=>DOUBTFUL_PACKS_MAX"]
-pub const DOUBTS_MAX: usize = 16;
+pub const DOUBTFUL_PACKS_MAX: usize = 16;
 
 /// The results of challenging a vault for random ranges of packs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -553,11 +552,11 @@ impl BackupRecord {
         now: UnixMs,
     ) -> Self {
         test_restore.at = now;
-        let before = self.drill.as_ref().and_then(|test_restore| test_restore.failure.as_ref());
+        let before = self.test_restore.as_ref().and_then(|test_restore| test_restore.failure.as_ref());
         test_restore.failure =
             failed.map(|(ends, error)| BackupFailure::next(before, now, ends, error).keeping_graver(before));
-        let drilled = if test_restore.failure.is_none() { Some(now) } else { self.drilled };
-        Self { drilled, drill: Some(test_restore), ..self.clone() }
+        let last_tested = if test_restore.failure.is_none() { Some(now) } else { self.last_tested };
+        Self { last_tested, test_restore: Some(test_restore), ..self.clone() }
     }
 }
 
@@ -577,24 +576,29 @@ mod tests {
     #[test]
     fn a_window_may_go_over_midnight() {
         let night = Window { from: 22 * 60, to: 6 * 60 };
-        assert!(night.holds(0) && night.holds(22 * 60) && !night.holds(6 * 60) && !night.holds(12 * 60));
-        assert!(!Window { from: 60, to: 120 }.holds(120));
+        assert!(
+            night.contains(0)
+                && night.contains(22 * 60)
+                && !night.contains(6 * 60)
+                && !night.contains(12 * 60)
+        );
+        assert!(!Window { from: 60, to: 120 }.contains(120));
     }
 
     #[test]
     fn a_failed_test_restore_is_recorded_until_one_succeeds() {
         let whole =
-            BackupRecord { made: Some(1), proven: Some(1), drilled: Some(5), ..BackupRecord::default() };
+            BackupRecord { made: Some(1), proven: Some(1), last_tested: Some(5), ..BackupRecord::default() };
         let failed = || Some((FailureEnds::ByAPerson, "mail does not start".to_owned()));
         let first =
             whole.after_test_restore(TestRestore { files: 3, ..TestRestore::default() }, failed(), 10);
         let second = first.after_test_restore(TestRestore::default(), failed(), 20);
-        assert_eq!((&second.failure, second.proven, second.drilled), (&None, Some(1), Some(5)));
-        let failure = second.drill.as_ref().unwrap().failure.clone().unwrap();
+        assert_eq!((&second.failure, second.proven, second.last_tested), (&None, Some(1), Some(5)));
+        let failure = second.test_restore.as_ref().unwrap().failure.clone().unwrap();
         assert_eq!((failure.since, failure.at, failure.count), (10, 20, 2));
 
         let well = second.after_test_restore(TestRestore::default(), None, 30);
-        assert_eq!((well.drilled, well.drill.unwrap().failure), (Some(30), None));
+        assert_eq!((well.last_tested, well.test_restore.unwrap().failure), (Some(30), None));
     }
 
     #[test]
@@ -621,7 +625,7 @@ mod tests {
     fn backup_records_of_earlier_and_later_versions_are_read() {
         let before = r#"{"made":1,"proven":1,"drilled":2,"failure":null,"by":1,"snapshot":null,"content":null,"head":null}"#;
         let read: BackupRecord = serde_json::from_str(before).unwrap();
-        assert_eq!((read.drilled, &read.drill), (Some(2), &None));
+        assert_eq!((read.last_tested, &read.test_restore), (Some(2), &None));
         let later = before.replace("\"made\"", "\"later\":7,\"made\"");
         assert_eq!(serde_json::from_str::<BackupRecord>(&later).unwrap(), read);
     }

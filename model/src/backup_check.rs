@@ -57,8 +57,7 @@ pub enum BackupVerdict {
 
 /// The response of a place or friend.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[deprecated = "PlaceAnswer=>PlaceResponse"]
-pub enum PlaceAnswer {
+pub enum PlaceResponse {
     Silent,
     /// The place's last complete backup and, if that is another one, its very last backup.
     Has(Vec<ShownBackup>),
@@ -132,11 +131,11 @@ impl State {
         &self,
         service: &ServiceName,
         check: &BackupCheck,
-        responses: &BTreeMap<HomeName, PlaceAnswer>,
+        responses: &BTreeMap<HomeName, PlaceResponse>,
     ) -> BackupVerdict {
         let shown = responses.values().flat_map(|response| match response {
-            PlaceAnswer::Has(backups) => backups.as_slice(),
-            PlaceAnswer::Silent => &[],
+            PlaceResponse::Has(backups) => backups.as_slice(),
+            PlaceResponse::Silent => &[],
         });
         let rank = |backup: &&ShownBackup| (backup.order, backup.is_complete, backup.source.made_ms);
         let comparison_of =
@@ -148,8 +147,8 @@ impl State {
         // A place that shows less than the home has stored there may be a NAS that was rolled back.
         let subject = Subject::Service(service.clone());
         let unreliable = responses.iter().filter(|(place, response)| match response {
-            PlaceAnswer::Silent => true,
-            PlaceAnswer::Has(backups) => {
+            PlaceResponse::Silent => true,
+            PlaceResponse::Has(backups) => {
                 let shown = backups.iter().filter_map(|backup| backup.order).max();
                 shown < self.backup_record(&subject, place).order
             }

@@ -15,8 +15,7 @@ const DAY_MS: u64 = 86_400_000;
 pub struct BackupDays(BTreeMap<String, BTreeSet<u64>>);
 
 impl BackupDays {
-    #[deprecated = "note=>record"]
-    pub(crate) fn note(&mut self, subject: &Subject, friend: &HomeName, at: UnixMs) {
+    pub(crate) fn record(&mut self, subject: &Subject, friend: &HomeName, at: UnixMs) {
         let today = at / DAY_MS;
         let days = self.0.entry(format!("{friend}/{subject}")).or_default();
         days.insert(today);
@@ -48,7 +47,9 @@ mod tests {
         let subject = Subject::Service(crate::testing::mail());
         let friend = "alpes".parse().unwrap();
         let mut days = BackupDays::default();
-        (100..=130).filter(|day| *day != 128).for_each(|day| days.note(&subject, &friend, day * DAY_MS + 5));
+        (100..=130)
+            .filter(|day| *day != 128)
+            .for_each(|day| days.record(&subject, &friend, day * DAY_MS + 5));
         assert_eq!(days.of(&subject, &friend, 131 * DAY_MS)[9..], [true, false, true, true, false].map(Some));
         assert_eq!(days.of(&subject, &friend, 101 * DAY_MS)[..12], [None; 12]);
         assert_eq!(days.0["alpes/mail"].len(), DAYS_SHOWN);

@@ -61,7 +61,7 @@ impl FormerService {
 impl Update {
     /// Returns the images from a registry that a rollback to the update's snapshot needs.
     pub fn old_images(&self) -> Vec<PartImage> {
-        let pulled = self.wish.changes.iter().filter(|(_, change)| !change.is_rebuild());
+        let pulled = self.options.changes.iter().filter(|(_, change)| !change.is_rebuild());
         let old = pulled.map(|(part, change)| PartImage {
             part: part.clone(),
             image: change.image.clone(),

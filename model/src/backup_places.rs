@@ -50,17 +50,16 @@ impl State {
 
     /// Whether a name is that of a place, or of a friend that lends space.
     pub fn takes_backups(&self, name: &HomeName) -> bool {
-        self.is_place(name) || self.why_not_lending(name).is_none()
+        self.is_place(name) || self.not_lending_reason(name).is_none()
     }
 
     /// Returns why no backup can go to a name, and a hint; `None` if backups can go there.
-    #[deprecated = "why_no_backups=>no_backups_reason"]
-    pub fn why_no_backups(&self, name: &HomeName) -> Option<(String, String)> {
-        let reason = self.why_not_lending(name)?;
+    pub fn no_backups_reason(&self, name: &HomeName) -> Option<(String, String)> {
+        let reason = self.not_lending_reason(name)?;
         if self.is_place(name) {
             return None;
         }
-        Some(reason.explained(name))
+        Some(reason.explain(name))
     }
 
     /// Whether the home knows of a backup at a place or friend.
@@ -90,8 +89,7 @@ impl State {
 
 impl NotLending {
     /// Returns the reason as text, and a hint at what to do about it.
-    #[deprecated = "explained=>explain"]
-    pub fn explained(self, name: &HomeName) -> (String, String) {
+    pub fn explain(self, name: &HomeName) -> (String, String) {
         match self {
             NotLending::Unpaired => (
                 format!("there is no friend {name}, and no place of that name"),

@@ -142,8 +142,8 @@ pub enum Command {
     /// Clears the targets that have ended.
     EndTargets,
     /// Records a person's request to move a service to this radiator.
-    #[deprecated = "Wish=>RequestMove"]
-    Wish {
+    #[serde(rename = "Wish")]
+    RequestMove {
         service: ServiceName,
         to: NodeId,
     },
@@ -169,15 +169,15 @@ pub enum Command {
         due: bool,
     },
     /// A radiator has started a container of a service in this epoch.
-    #[deprecated = "NoteRun=>RecordRun"]
-    NoteRun {
+    #[serde(rename = "NoteRun")]
+    RecordRun {
         service: ServiceName,
         node: NodeId,
         epoch: u64,
     },
     /// The active reports that a job service has exited with code 0, and that its writes are on the replicas.
-    #[deprecated = "NoteCompletion=>RecordCompletion"]
-    NoteCompletion {
+    #[serde(rename = "NoteCompletion")]
+    RecordCompletion {
         service: ServiceName,
         run: crate::completion::JobRun,
     },
@@ -212,23 +212,23 @@ pub enum Command {
         order: UpdateOrder,
     },
     /// A member reports that its switch to a release of Thermidor has ended.
-    #[deprecated = "NoteUpgrade=>RecordUpgrade"]
-    NoteUpgrade {
+    #[serde(rename = "NoteUpgrade")]
+    RecordUpgrade {
         node: NodeId,
         release: String,
         /// `None` if the member runs that release now.
         error: Option<String>,
     },
     /// A move that a person asked for is done, or given up.
-    #[deprecated = "ForgetWish=>ForgetMoveRequest"]
-    ForgetWish {
+    #[serde(rename = "ForgetWish")]
+    ForgetMoveRequest {
         service: ServiceName,
         /// The radiator that was asked for.
         to: NodeId,
         /// Why the move was given up, or `None` if it is done.
         #[serde(default)]
-        #[deprecated = "why=>hindrance"]
-        why: Option<Hindrance>,
+        #[serde(rename = "why")]
+        hindrance: Option<Hindrance>,
     },
     SetSecret {
         name: String,
@@ -259,8 +259,8 @@ pub enum Command {
         to: NodeId,
         /// The set version of each volume, from which the command was decided.
         sets: BTreeMap<VolumeName, u64>,
-        #[deprecated = "why=>cause"]
-        why: ActivationReason,
+        #[serde(rename = "why")]
+        cause: ActivationReason,
         reason: StartReason,
     },
     /// Asks the active to stop, for a move or because the service was removed.
@@ -434,24 +434,24 @@ pub enum Command {
         sealed: Sealed,
     },
     /// Records the URL of the web server's ACME account.
-    #[deprecated = "NoteAcmeAccount=>RecordAcmeAccount"]
-    NoteAcmeAccount {
+    #[serde(rename = "NoteAcmeAccount")]
+    RecordAcmeAccount {
         url: String,
     },
     /// Records which DNS records at a name are the home's own from now on. `own` is `None` if none is.
-    #[deprecated = "NoteSiteRecords=>RecordSiteRecords"]
-    NoteSiteRecords {
+    #[serde(rename = "NoteSiteRecords")]
+    RecordSiteRecords {
         name: String,
         own: Option<crate::site_dns::OwnRecords>,
     },
     /// Records what the home's gateway offers to do for the home.
-    #[deprecated = "HearGateway=>RecordGatewayOffer"]
-    HearGateway {
+    #[serde(rename = "HearGateway")]
+    RecordGatewayOffer {
         offer: crate::gateway::GatewayOffer,
     },
     /// A friend reports a higher generation than the known one.
-    #[deprecated = "HearGeneration=>RecordFriendGeneration"]
-    HearGeneration {
+    #[serde(rename = "HearGeneration")]
+    RecordFriendGeneration {
         home: HomeName,
         generation: u64,
     },
@@ -469,8 +469,8 @@ pub enum Command {
         sealed: Sealed,
     },
     /// The kit was printed, tried or split.
-    #[deprecated = "NoteKit=>RecordKit"]
-    NoteKit {
+    #[serde(rename = "NoteKit")]
+    RecordKit {
         /// When it was printed.
         printed_ms: Option<UnixMs>,
         /// When it was tried.
@@ -511,8 +511,8 @@ pub enum Command {
         key: PublicKey,
     },
     /// A friend reports a new kit, signed with the known one.
-    #[deprecated = "HearKit=>RecordFriendKit"]
-    HearKit {
+    #[serde(rename = "HearKit")]
+    RecordFriendKit {
         home: HomeName,
         claim: KitClaim,
     },
@@ -523,8 +523,8 @@ pub enum Command {
         words: [String; 4],
     },
     /// The result of a backup or a test restore, from the radiator that ran it.
-    #[deprecated = "NoteBackup=>RecordBackup"]
-    NoteBackup {
+    #[serde(rename = "NoteBackup")]
+    RecordBackup {
         subject: Subject,
         friend: HomeName,
         /// The record when the work began.
@@ -538,8 +538,8 @@ pub enum Command {
         order: crate::kept_backups::KeepOrder,
     },
     /// A radiator reports the energy that it has counted beyond its ledger in the state.
-    #[deprecated = "NoteEnergy=>RecordEnergy"]
-    NoteEnergy {
+    #[serde(rename = "NoteEnergy")]
+    RecordEnergy {
         node: NodeId,
         ledger: Ledger,
     },
@@ -580,8 +580,8 @@ pub enum Command {
         moved: Vec<RadiatorName>,
     },
     /// Tells the household, once, that `mqtt:` should say whether Home Assistant is wanted.
-    #[deprecated = "TellOfHomeAssistant=>NotifyOfHomeAssistant"]
-    TellOfHomeAssistant,
+    #[serde(rename = "TellOfHomeAssistant")]
+    NotifyOfHomeAssistant,
     ExtendLeases {
         number: u64,
     },
@@ -592,8 +592,8 @@ pub enum Command {
         change: crate::page::PageChange,
     },
     /// Records what is known of an app's folder under `host:`.
-    #[deprecated = "NoteHostFolder=>RecordHostFolder"]
-    NoteHostFolder {
+    #[serde(rename = "NoteHostFolder")]
+    RecordHostFolder {
         app: ServiceName,
         path: String,
         /// The record from which the command was computed.

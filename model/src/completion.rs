@@ -62,7 +62,7 @@ mod tests {
     use crate::restore::{RestoreOptions, RestoreOrder};
     use crate::spec::PortSpec;
     use crate::testing::{complete, declare, done, home_with_job, mail};
-    use crate::update::{StageResult, UpdateOrder, UpdateStage, UpdateWish, VersionChange, WHOLE_SERVICE};
+    use crate::update::{StageResult, UpdateOptions, UpdateOrder, UpdateStage, VersionChange, WHOLE_SERVICE};
     use crate::{Command, Outcome, Proposal};
 
     const IMAGE: &str = "example/plain:1";
@@ -90,9 +90,9 @@ mod tests {
         agree(state);
         let change =
             VersionChange { image: IMAGE.into(), old: Some("sha256:a".into()), new: "sha256:b".into() };
-        let wish =
-            UpdateWish { changes: [(WHOLE_SERVICE.to_owned(), change)].into(), wait_s: 1, timeout_s: 1 };
-        done(state, Command::Update { service: mail(), order: UpdateOrder::Begin { wish } });
+        let options =
+            UpdateOptions { changes: [(WHOLE_SERVICE.to_owned(), change)].into(), wait_s: 1, timeout_s: 1 };
+        done(state, Command::Update { service: mail(), order: UpdateOrder::Begin { options } });
 
         let number = state.restores_begun;
         for stage in [UpdateStage::Fetching, UpdateStage::Stopping] {
@@ -110,9 +110,9 @@ mod tests {
     }
 
     fn restore(state: &mut State, path: Option<&str>) {
-        let wish =
+        let options =
             RestoreOptions { path: path.map(String::from), replace: path.is_some(), ..Default::default() };
-        done(state, Command::Restore { service: mail(), order: RestoreOrder::Begin { wish } });
+        done(state, Command::Restore { service: mail(), order: RestoreOrder::Begin { options } });
 
         let number = state.restores_begun;
         for stage in [RestoreStage::Filling { held: false }, RestoreStage::Swapping] {
@@ -172,7 +172,7 @@ mod tests {
             let mut state = home_with_job();
             let run = state.open_job_run(&mail()).unwrap();
             change(&mut state);
-            let command = Command::NoteCompletion { service: mail(), run };
+            let command = Command::RecordCompletion { service: mail(), run };
             assert!(matches!(state.apply(&Proposal { at_ms: 0, command }), Outcome::Refused(_)), "{what}");
         }
     }

@@ -1,7 +1,7 @@
 //! The new state of a home of which only an export is left. What people declared and set stays; members, replicas and
 //! the places of services do not.
 
-use crate::backup::HOME_EVERY_MS;
+use crate::backup::HOME_INTERVAL_MS;
 use crate::event::RestoreEvent;
 use crate::name::{NodeId, RadiatorName, ServiceName, UnixMs};
 use crate::replica::Position;
@@ -19,8 +19,7 @@ const NODE_ID_GAP: NodeId = 1000;
 
 /// How many numbers are skipped for restores that began after the state was exported, or left behind. Backups and the
 /// journals in shared folders name those restores.
-#[deprecated = "RESTORES_APART=>RESTORE_NUMBER_GAP"]
-pub(crate) const RESTORES_APART: u64 = 1000;
+pub(crate) const RESTORE_NUMBER_GAP: u64 = 1000;
 
 /// The first member of a recovered home.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,7 +42,7 @@ impl State {
         let node = state.next_node + NODE_ID_GAP;
         state.generation += 1;
         state.generation_ms = at;
-        state.outlived = None;
+        state.newer_generation = None;
         state.next_node = node + 1;
 
         // The recoverer becomes the only member.
@@ -109,7 +108,7 @@ impl State {
             record.disk_on = None;
             record.failure = None;
             for holder in record.spread.iter_mut().flat_map(|spread| spread.holders.values_mut()) {
-                holder.trouble = None;
+                holder.failure = None;
             }
         }
     }
@@ -125,7 +124,7 @@ impl State {
             service.active = None;
             service.phase = Phase::Run;
             service.since_ms = at;
-            service.wish = None;
+            service.requested_move = None;
             service.moving = None;
             service.moved_ms.clear();
             service.avoid.clear();
@@ -153,7 +152,7 @@ impl State {
             record.head = None;
             record.snapshot = None;
             record.content = None;
-            record.asked = None;
+            record.challenges = None;
         }
     }
 
@@ -162,7 +161,7 @@ impl State {
     /// [`HOME_INTERVAL_MS`] old, and services were backed up until then.
     pub fn backed_up_until(&self, recovered_ms: UnixMs) -> UnixMs {
         match self.last_backup_of_the_lost_home() {
-            Some(last) if last >= recovered_ms => last.saturating_add(HOME_EVERY_MS),
+            Some(last) if last >= recovered_ms => last.saturating_add(HOME_INTERVAL_MS),
             _ => recovered_ms,
         }
     }
@@ -180,7 +179,7 @@ impl State {
         let is_plausible = self.last_backup_of_the_lost_home().is_some_and(|last| last < made);
         if let Some(lost) = self.unrestored.get_mut(service)
             && is_plausible
-            && lost.saturating_sub(made) > HOME_EVERY_MS
+            && lost.saturating_sub(made) > HOME_INTERVAL_MS
         {
             *lost = made;
         }
@@ -191,7 +190,7 @@ impl State {
     fn hold_until_restored(&mut self, at: UnixMs) {
         self.restores.clear();
         self.updates.clear();
-        self.restores_begun += RESTORES_APART;
+        self.restores_begun += RESTORE_NUMBER_GAP;
         let begun_ms = self.backed_up_until(at);
 
         let is_in_home = |driver: &VolumeDriver| !matches!(driver, VolumeDriver::Shared { .. });
@@ -239,7 +238,7 @@ mod tests {
         let export = serving_home(3, 2);
         let mut lost = export.clone();
         for _ in 0..20 {
-            let order = crate::restore::RestoreOrder::Begin { wish: RestoreOptions::default() };
+            let order = crate::restore::RestoreOrder::Begin { options: RestoreOptions::default() };
             done(&mut lost, Command::Restore { service: mail(), order });
         }
         let (_, recovered) = export.recovered(9_000_000, &recoverer());
@@ -249,7 +248,7 @@ mod tests {
     fn busy_home() -> State {
         let mut state = serving_home(3, 2);
         done(&mut state, Command::Invite { token_hash: "t".into(), expires_ms: 9_000_000 });
-        done(&mut state, Command::Wish { service: mail(), to: 1 });
+        done(&mut state, Command::RequestMove { service: mail(), to: 1 });
         done(&mut state, Command::HoldAddress { epoch_was: 0, to: Some(2) });
         let sealed = Sealed { nonce: [7; 12], bytes: vec![1, 2], key: 0 };
         done(&mut state, Command::SetSecret { name: "mail/marie".into(), sealed: Some(sealed) });
@@ -262,10 +261,10 @@ mod tests {
         let spec = &mut state.declared.as_mut().unwrap().spec;
         spec.services.get_mut(&mail()).unwrap().backup = Some(BackupSpec {
             spread: Vec::new(),
-            every_ms: 3_600_000,
+            interval_ms: 3_600_000,
             to: vec![HomeName::new("alpes").unwrap()],
             windows: vec![],
-            drill_ms: 0,
+            test_restore_interval_ms: 0,
             retry_ms: 120_000,
             ..BackupSpec::default()
         });
@@ -307,7 +306,7 @@ mod tests {
         assert_eq!((after.address.holder, after.address.epoch), (None, before.address.epoch + 1));
         let service = &after.services[&mail()];
         assert_eq!(service.epoch, before.services[&mail()].epoch + 1, "no guard ever serves an epoch twice");
-        assert!(service.active.is_none() && service.wish.is_none() && service.avoid.is_empty());
+        assert!(service.active.is_none() && service.requested_move.is_none() && service.avoid.is_empty());
         let volume = &after.volumes[&box_volume()];
         assert!(volume.replicas.is_empty() && volume.in_sync.is_empty() && volume.active.is_none());
         assert_eq!((volume.epoch, volume.size_bytes), (0, before.volumes[&box_volume()].size_bytes));
@@ -337,7 +336,7 @@ mod tests {
                 epoch_was,
                 to: node,
                 sets,
-                why: ActivationReason::Start,
+                cause: ActivationReason::Start,
                 reason,
             },
         );
@@ -427,7 +426,7 @@ mod tests {
         assert_eq!(begun(&before.recovered(5_000_001, &recoverer()).1), 5_000_001);
 
         let (_, mut after) = before.recovered(4_000_000, &recoverer());
-        let export_is_older = 5_000_000 + HOME_EVERY_MS;
+        let export_is_older = 5_000_000 + HOME_INTERVAL_MS;
         assert_eq!(begun(&after), export_is_older);
 
         // The same holds for a restore that begins later by the same clock.
@@ -449,7 +448,7 @@ mod tests {
 
     #[test]
     fn the_first_backup_corrects_a_loss_that_was_dated_by_a_clock_ahead() {
-        const DAY: UnixMs = HOME_EVERY_MS;
+        const DAY: UnixMs = HOME_INTERVAL_MS;
         let after_backup = |made| {
             let mut state = busy_home();
             let record = BackupRecord { made: Some(100 * DAY), ..BackupRecord::default() };

@@ -90,8 +90,8 @@ pub struct Computing {
 
 impl AddAssign for Computing {
     fn add_assign(&mut self, other: Self) {
-        self.wh += amount(other.wh);
-        self.core_s += amount(other.core_s);
+        self.wh += valid_amount(other.wh);
+        self.core_s += valid_amount(other.core_s);
     }
 }
 
@@ -131,8 +131,7 @@ impl AddAssign for ClassTallies {
 }
 
 /// Returns a measured amount, or 0 if it is negative or not finite.
-#[deprecated = "amount=>valid_amount"]
-pub(crate) fn amount(measured: f64) -> f64 {
+pub(crate) fn valid_amount(measured: f64) -> f64 {
     if measured.is_finite() && measured > 0.0 { measured } else { 0.0 }
 }
 
@@ -147,18 +146,18 @@ impl EnergySample {
     /// Splits the sample by class. A value that is not a finite number counts as unknown, so that one wrong reading
     /// spoils no sum.
     pub fn tallies(&self) -> ClassTallies {
-        let services = amount(self.given.services);
-        let useful_work = amount(self.given.useful_work);
-        let plain_load = amount(self.given.plain_load);
-        let element = amount(self.given.element);
+        let services = valid_amount(self.given.services);
+        let useful_work = valid_amount(self.given.useful_work);
+        let plain_load = valid_amount(self.given.plain_load);
+        let element = valid_amount(self.given.element);
 
         // The computer's classes meet the demand in the order in which they are tallied below.
-        let demand_w = self.demand_w.filter(|w| w.is_finite()).map(amount);
+        let demand_w = self.demand_w.filter(|w| w.is_finite()).map(valid_amount);
         let mut unmet_w = demand_w;
         let mut wanted = |given_w: f64| unmet_w.as_mut().map(|remaining| take(remaining, given_w));
         let wanted_element_w = demand_w.map(|w| if w > 0.0 { element } else { 0.0 });
 
-        let mut surplus_w = amount(self.surplus_w);
+        let mut surplus_w = valid_amount(self.surplus_w);
         let own_services_w = if surplus_w > 0.0 { services } else { 0.0 };
         let mut own = |given_w: f64| take(&mut surplus_w, given_w);
 
@@ -175,13 +174,13 @@ impl EnergySample {
             return EnergyTally::default();
         }
 
-        let kwh = |w: f64| w * amount(self.seconds) / WATT_SECONDS_PER_KWH;
+        let kwh = |w: f64| w * valid_amount(self.seconds) / WATT_SECONDS_PER_KWH;
         let bought_kwh = kwh(given_w - own_w);
         let mut tally = EnergyTally {
             given_kwh: kwh(given_w),
             wanted_kwh: wanted_w.map_or(0.0, kwh),
             wasted_kwh: wanted_w.map_or(0.0, |wanted_w| kwh(given_w - wanted_w)),
-            co2_kg: bought_kwh * self.co2_g_per_kwh.map_or(0.0, amount) / 1000.0,
+            co2_kg: bought_kwh * self.co2_g_per_kwh.map_or(0.0, valid_amount) / 1000.0,
             ..EnergyTally::default()
         };
 

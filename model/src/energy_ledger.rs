@@ -1,7 +1,7 @@
 //! A radiator's energy by month. Only that radiator counts into its ledger, so of two copies of a month the one that
 //! has counted for longer is the later one, and copies can be merged in any order and any number of times.
 
-use crate::energy::{ClassTallies, Computing, EnergySample, EnergyTally, amount};
+use crate::energy::{ClassTallies, Computing, EnergySample, EnergyTally, valid_amount};
 use crate::name::{HomeName, RadiatorName, ServiceName};
 use derive_more::Display;
 use serde::{Deserialize, Serialize};
@@ -124,7 +124,7 @@ impl Ledger {
     ) {
         let month = if month.year < FIRST_YEAR { self.last_counted().unwrap_or(month) } else { month };
         let tallies = sample.tallies();
-        let seconds = amount(sample.seconds);
+        let seconds = valid_amount(sample.seconds);
         if seconds == 0.0 {
             return;
         }
@@ -138,10 +138,10 @@ impl Ledger {
         record.classes += tallies;
 
         // Services and classes are not measured at the same instant.
-        let all_services_w: f64 = service_w.values().copied().map(amount).sum();
-        let computing_w =
-            (amount(sample.given.services) + amount(sample.given.useful_work)).max(all_services_w);
-        for (service, watts) in service_w.iter().filter(|(_, watts)| amount(**watts) > 0.0) {
+        let all_services_w: f64 = service_w.values().copied().map(valid_amount).sum();
+        let computing_w = (valid_amount(sample.given.services) + valid_amount(sample.given.useful_work))
+            .max(all_services_w);
+        for (service, watts) in service_w.iter().filter(|(_, watts)| valid_amount(**watts) > 0.0) {
             if record.services.len() < SERVICES_MAX || record.services.contains_key(service) {
                 *record.services.entry(service.clone()).or_default() +=
                     tallies.computing().share(watts / computing_w);

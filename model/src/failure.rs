@@ -1,6 +1,6 @@
 //! Why a radiator can't prepare or start a service. Programs look at the kind, and people read the text.
 
-use crate::host_needs::lack_words;
+use crate::host_needs::lack_message;
 use crate::name::ServiceName;
 use crate::problem::{Problem, ProblemCode, ProblemSubject};
 use serde::{Deserialize, Serialize};
@@ -74,7 +74,7 @@ impl Failure {
 
     /// Returns the failure of a radiator that does not have these devices or paths.
     pub fn lack(missing: &[String]) -> Self {
-        Self::new(FailureKind::Lack, lack_words(missing))
+        Self::new(FailureKind::Lack, lack_message(missing))
     }
 
     pub fn is_lack(&self) -> bool {

@@ -9,15 +9,14 @@ const SYSTEM_MOUNTS: [&str; 9] = ["/", "/home", "/opt", "/root", "/run", "/tmp",
 
 /// What a radiator finds at a path, or the least that it must find there.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[deprecated = "FolderLook=>FolderObservation"]
-pub struct FolderLook {
+pub struct FolderObservation {
     /// The mount point at or above the path; `None` if the path is on the system's own file systems.
     pub mount: Option<String>,
     /// Whether the folder has anything but empty folders.
     pub has_files: bool,
 }
 
-impl FolderLook {
+impl FolderObservation {
     /// `mount_point` is the deepest mount point at or above the path.
     pub fn new(mount_point: &str, has_files: bool) -> Self {
         let is_on_system = SYSTEM_MOUNTS.contains(&mount_point);
@@ -70,32 +69,31 @@ pub enum KnownFiles {
 
 impl KnownFolder {
     /// A folder with which an app begins.
-    pub fn first(observation: &FolderLook) -> Self {
+    pub fn first(observation: &FolderObservation) -> Self {
         let files = if observation.has_files { KnownFiles::FromTheStart } else { KnownFiles::None };
         Self { mount: observation.mount.clone(), files }
     }
 
     /// A folder that a person has declared to be the right one. Even if it is bare, the app starts on that radiator.
-    pub fn accepted(observation: &FolderLook, node: NodeId) -> Self {
+    pub fn accepted(observation: &FolderObservation, node: NodeId) -> Self {
         let files = if observation.has_files { KnownFiles::FromTheStart } else { KnownFiles::LastOn(node) };
         Self { mount: observation.mount.clone(), files }
     }
 
     /// Returns the least that this radiator must find at the path.
-    #[deprecated = "least_on=>required_on"]
-    pub fn least_on(&self, node: NodeId) -> FolderLook {
+    pub fn required_on(&self, node: NodeId) -> FolderObservation {
         let has_files = match self.files {
             KnownFiles::None => false,
             KnownFiles::FromTheStart => true,
             KnownFiles::LastOn(last) => last != node,
         };
-        FolderLook { mount: self.mount.clone(), has_files }
+        FolderObservation { mount: self.mount.clone(), has_files }
     }
 
     /// Returns what is known once the running app was seen with this folder. A mount is learnt, but never forgotten.
     /// A shared folder's later files are not learnt: it is the same folder everywhere, and may be emptied just before
     /// a failover.
-    pub fn after_use(&self, observation: &FolderLook, node: NodeId, is_shared: bool) -> Self {
+    pub fn after_use(&self, observation: &FolderObservation, node: NodeId, is_shared: bool) -> Self {
         if self.mount.as_ref().is_some_and(|point| !observation.is_on(point)) {
             return self.clone();
         }
@@ -116,12 +114,12 @@ mod tests {
     const PATH: &str = "/mnt/usb/photos";
 
     fn lack(known: &KnownFolder, node: NodeId, mount_point: &str, has_files: bool) -> Option<String> {
-        FolderLook::new(mount_point, has_files).lack(&known.least_on(node), PATH)
+        FolderObservation::new(mount_point, has_files).lack(&known.required_on(node), PATH)
     }
 
     #[test]
     fn a_disk_with_files_needs_both_on_every_radiator() {
-        let known = KnownFolder::first(&FolderLook::new("/mnt/usb", true));
+        let known = KnownFolder::first(&FolderObservation::new("/mnt/usb", true));
         let unmounted = Some("file system mounted at /mnt/usb");
         for (mount_point, has_files, lacks) in [
             ("/mnt/usb", true, None),
@@ -138,35 +136,35 @@ mod tests {
 
     #[test]
     fn a_partition_of_the_system_is_no_disk() {
-        let known = KnownFolder::first(&FolderLook::new("/home", true));
+        let known = KnownFolder::first(&FolderObservation::new("/home", true));
         assert_eq!(lack(&known, 2, "/", true), None);
         assert!(lack(&known, 2, "/home", false).is_some());
     }
 
     #[test]
     fn the_running_app_does_not_make_the_home_forget_a_mount_or_the_first_files() {
-        let known = KnownFolder::first(&FolderLook::new("/mnt/usb", true));
-        for observation in [FolderLook::new("/", true), FolderLook::new("/mnt/usb", false)] {
+        let known = KnownFolder::first(&FolderObservation::new("/mnt/usb", true));
+        for observation in [FolderObservation::new("/", true), FolderObservation::new("/mnt/usb", false)] {
             assert_eq!(known.after_use(&observation, 1, false), known);
         }
     }
 
     #[test]
     fn a_folder_that_began_bare_is_recognised_by_what_came_later() {
-        let bare = FolderLook::default();
-        let filled = KnownFolder::first(&bare).after_use(&FolderLook::new("/", true), 1, false);
+        let bare = FolderObservation::default();
+        let filled = KnownFolder::first(&bare).after_use(&FolderObservation::new("/", true), 1, false);
         assert_eq!(lack(&filled, 1, "/", false), None, "an inbox was emptied just before a restart");
         assert!(lack(&filled, 2, "/", false).is_some());
         assert_eq!(lack(&filled.after_use(&bare, 1, false), 2, "/", false), None);
 
-        let mounted = KnownFolder::first(&bare).after_use(&FolderLook::new("/mnt/usb", true), 1, true);
+        let mounted = KnownFolder::first(&bare).after_use(&FolderObservation::new("/mnt/usb", true), 1, true);
         assert!(lack(&mounted, 1, "/", true).is_some());
         assert_eq!(lack(&mounted, 2, "/mnt/usb", false), None, "it is shared");
     }
 
     #[test]
     fn a_bare_folder_is_accepted_only_where_the_person_saw_it() {
-        let known = KnownFolder::accepted(&FolderLook::default(), 1);
+        let known = KnownFolder::accepted(&FolderObservation::default(), 1);
         assert!(lack(&known, 1, "/", false).is_none() && lack(&known, 2, "/", false).is_some());
     }
 }

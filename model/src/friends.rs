@@ -46,8 +46,8 @@ pub struct Friend {
     /// When a person here confirmed that the words are the same.
     pub confirmed_ms: Option<UnixMs>,
     /// A higher generation that the friend has reported. It is not accepted until a person has confirmed it.
-    #[deprecated = "claims=>claimed_generation"]
-    pub claims: Option<u64>,
+    #[serde(rename = "claims")]
+    pub claimed_generation: Option<u64>,
     /// The new recovery kits that the friend has reported. Its known keys stay valid until a person has confirmed one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub kit_claims: Vec<KitClaim>,
@@ -63,8 +63,8 @@ pub struct KitClaim {
     /// Four words that the friend's person sees if the report is theirs.
     pub words: [String; 4],
     /// When the report first arrived.
-    #[deprecated = "heard_ms=>received_ms"]
-    pub heard_ms: UnixMs,
+    #[serde(rename = "heard_ms")]
+    pub received_ms: UnixMs,
 }
 
 impl Friend {
@@ -88,8 +88,7 @@ pub enum NotLending {
 
 impl State {
     /// Returns `None` if that friend can take backups and shares.
-    #[deprecated = "why_not_lending=>not_lending_reason"]
-    pub fn why_not_lending(&self, name: &HomeName) -> Option<NotLending> {
+    pub fn not_lending_reason(&self, name: &HomeName) -> Option<NotLending> {
         match self.friends.get(name) {
             Some(friend) if friend.lends() => None,
             Some(friend) if friend.is_confirmed() => Some(NotLending::NoSpace),

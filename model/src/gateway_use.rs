@@ -171,7 +171,7 @@ mod tests {
             identity,
             words: Default::default(),
             confirmed_ms: Some(1),
-            claims: None,
+            claimed_generation: None,
             kit_claims: vec![],
         };
         state.friends.insert(porte(), friend);
@@ -213,7 +213,7 @@ mod tests {
     fn a_removed_friend_is_no_gateway_and_its_offer_is_forgotten() {
         let mut state = closed_home(None, Some(true));
         let offer = GatewayOffer { via: porte(), passage: Passage::default(), generation: 1 };
-        done(&mut state, Command::HearGateway { offer: offer.clone() });
+        done(&mut state, Command::RecordGatewayOffer { offer: offer.clone() });
         assert_eq!(state.gateway_offer, Some(offer));
         done(&mut state, Command::RemoveFriend { home: porte(), delete_data: false });
         assert_eq!((state.gateway(), &state.gateway_offer), (None, &None));

@@ -31,8 +31,7 @@ pub fn has_needs(app: &AppSpec) -> bool {
 }
 
 /// Returns the text that says why a radiator without these devices or paths is not ready for an app.
-#[deprecated = "lack_words=>lack_message"]
-pub fn lack_words(missing: &[String]) -> String {
+pub fn lack_message(missing: &[String]) -> String {
     format!("this radiator has no {}", missing.join(" and no "))
 }
 
@@ -44,8 +43,7 @@ pub fn accept_hint(app: &ServiceName) -> String {
 }
 
 /// Returns why an app does not move for heat, such as "uses /dev/ttyUSB0".
-#[deprecated = "tie=>tie_reason"]
-pub fn tie(app: &AppSpec) -> Option<String> {
+pub fn tie_reason(app: &AppSpec) -> Option<String> {
     if app.uses_host_network() {
         return Some("is on its radiator's network".into());
     }

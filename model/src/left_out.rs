@@ -54,8 +54,7 @@ impl State {
 
     /// Records the replicas of a home that was just rescued. A replica that lacks writes, or may lack some, proves
     /// nothing and is skipped.
-    #[deprecated = "note_rescued_replicas=>record_rescued_replicas"]
-    pub fn note_rescued_replicas(&mut self, before: &Self, survivor: &Survivor) {
+    pub fn record_rescued_replicas(&mut self, before: &Self, survivor: &Survivor) {
         for (name, set) in before.in_sync_sets() {
             let volume = &before.volumes[&name];
             let Some(&id) = volume.replicas.get(&survivor.node) else { continue };
@@ -105,7 +104,7 @@ mod tests {
         );
         let survivor =
             Survivor { node: SURVIVOR, positions: [(box_volume(), AT)].into(), ..Survivor::default() };
-        state.note_rescued_replicas(before, &survivor);
+        state.record_rescued_replicas(before, &survivor);
         state
     }
 

@@ -19,8 +19,7 @@ pub struct Memory {
 }
 
 impl Memory {
-    #[deprecated = "note_replica_removal=>record_replica_removal"]
-    pub(crate) fn note_replica_removal(&mut self, volume: &VolumeName, node: NodeId, at: UnixMs) {
+    pub(crate) fn record_replica_removal(&mut self, volume: &VolumeName, node: NodeId, at: UnixMs) {
         let times = self.replica_removals.entry(volume.clone()).or_default().entry(node).or_default();
         times.push(at);
         times.drain(..times.len().saturating_sub(REMOVALS_MAX));
@@ -34,8 +33,7 @@ impl Memory {
         self.replica_removals.get(volume).and_then(|all| all.get(&node)).map_or(&[], Vec::as_slice)
     }
 
-    #[deprecated = "note_departure=>record_departure"]
-    pub(crate) fn note_departure(&mut self, name: RadiatorName) {
+    pub(crate) fn record_departure(&mut self, name: RadiatorName) {
         self.former_members.insert(name);
     }
 

@@ -9,8 +9,7 @@ use std::fmt;
 const DAY_MS: u64 = 86_400_000;
 
 /// A device that has not visited for this long must log in again. No browser keeps a cookie longer.
-#[deprecated = "LOGIN_MS=>LOGIN_IDLE_TIMEOUT_MS"]
-pub const LOGIN_MS: u64 = 400 * DAY_MS;
+pub const LOGIN_IDLE_TIMEOUT_MS: u64 = 400 * DAY_MS;
 
 /// The most logins and tokens of a home, and the most links that wait to be used.
 pub const LOGINS_MAX: usize = 200;
@@ -106,11 +105,10 @@ pub enum PageChange {
 }
 
 /// The prefix of a device's token. A token without it was handed out as a cookie for all ports, so apps may know it.
-#[deprecated = "DEVICE_TOKEN_START=>DEVICE_TOKEN_PREFIX"]
-pub const DEVICE_TOKEN_START: &str = "device.";
+pub const DEVICE_TOKEN_PREFIX: &str = "device.";
 
 pub fn is_device_token(token: &str) -> bool {
-    token.starts_with(DEVICE_TOKEN_START)
+    token.starts_with(DEVICE_TOKEN_PREFIX)
 }
 
 pub fn secret_hash(secret: &str) -> String {
@@ -136,7 +134,8 @@ impl PageLink {
 
 impl PageLogin {
     fn is_valid(&self, now: UnixMs) -> bool {
-        self.device.is_none() || now < self.seen_ms.unwrap_or(self.made_ms).saturating_add(LOGIN_MS)
+        self.device.is_none()
+            || now < self.seen_ms.unwrap_or(self.made_ms).saturating_add(LOGIN_IDLE_TIMEOUT_MS)
     }
 
     /// Whether apps may know this token of the login. Such a token opens nothing, and can only be exchanged.
@@ -261,9 +260,12 @@ mod tests {
         for change in [link("a", "marie"), using("a", "d"), token] {
             records.change(0, &change).unwrap();
         }
-        assert!(records.login("d", LOGIN_MS).is_none() && records.login("t", LOGIN_MS).is_some());
+        assert!(
+            records.login("d", LOGIN_IDLE_TIMEOUT_MS).is_none()
+                && records.login("t", LOGIN_IDLE_TIMEOUT_MS).is_some()
+        );
         records.change(DAY_MS, &PageChange::Seen { hash: "d".into() }).unwrap();
-        assert!(records.login("d", LOGIN_MS).is_some());
+        assert!(records.login("d", LOGIN_IDLE_TIMEOUT_MS).is_some());
     }
 
     #[test]

@@ -24,8 +24,7 @@ pub struct Actual {
     /// Whether the guard does not answer.
     pub lacks_guard: bool,
     /// Services that crashed and must wait before their next start.
-    #[deprecated = "resting=>backing_off"]
-    pub resting: BTreeSet<ServiceName>,
+    pub backing_off: BTreeSet<ServiceName>,
     /// Services whose container ran and ended, and was not stopped from here or with the engine.
     pub ended_by_itself: BTreeSet<ServiceName>,
     /// Services that run as declared before, because their new image is not ready.
@@ -314,7 +313,7 @@ fn container_step(
     let is_current = is_prepared(state, actual, name);
     let held = hold_reason(state, node, actual, name);
     // While its new volumes are not ready on any radiator, the service runs as it was declared before.
-    let changes_volumes = state.is_to_change_volumes(name);
+    let changes_volumes = state.has_pending_volume_change(name);
     let lacks_volumes =
         state.volumes_of(name).any(|(_, volume)| volume.service != *name || volume.active.is_none());
 
@@ -356,7 +355,7 @@ fn container_step(
         None if lacks_volumes => Step::Rest("waits for its new volumes"),
         None if is_app => for_parts.unwrap_or(Step::Rest("has no part to start now")),
         None if stays_ended(state, actual, name, epoch) => Step::Rest("has ended (restart: no)"),
-        None if actual.resting.contains(name) => Step::Rest("waits before its next start"),
+        None if actual.backing_off.contains(name) => Step::Rest("waits before its next start"),
         None => Step::Start { epoch },
     }
 }

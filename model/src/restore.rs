@@ -69,15 +69,15 @@ impl fmt::Display for RestoreSource {
 pub struct Restore {
     /// The number of the restore in this home, by which later commands refer to it.
     pub number: u64,
-    #[deprecated = "wish=>options"]
-    pub wish: RestoreOptions,
+    #[serde(rename = "wish")]
+    pub options: RestoreOptions,
     pub stage: RestoreStage,
     /// A counter that is raised with each undo, so that no swap of files is done twice.
     pub turn: u32,
     pub begun_ms: UnixMs,
     /// Why the restore makes no progress; empty if it does.
-    #[deprecated = "trouble=>error"]
-    pub trouble: String,
+    #[serde(rename = "trouble")]
+    pub error: String,
     /// The kind of `error`, if it is a common one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub obstacle: Option<Obstacle>,
@@ -87,8 +87,8 @@ pub struct Restore {
     /// Whether the restored backup was made after the service started with empty volumes, so that its older data is
     /// still missing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[deprecated = "is_since=>is_after_empty_start"]
-    pub is_since: bool,
+    #[serde(rename = "is_since")]
+    pub is_after_empty_start: bool,
     /// The backup, once the active has chosen it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<RestoreSource>,
@@ -147,8 +147,8 @@ pub enum RestoreOrder {
     /// `thermidor restore`. It replaces a restore that has changed nothing yet. A restore of all files may also follow
     /// an undecided restore.
     Begin {
-        #[deprecated = "wish=>options"]
-        wish: RestoreOptions,
+        #[serde(rename = "wish")]
+        options: RestoreOptions,
     },
     /// `thermidor restore --undo`: puts the replaced files back, and keeps the restored ones instead.
     Undo,
@@ -194,13 +194,13 @@ pub enum RestoreOrder {
         summary: MergeSummary,
     },
     /// The active reports that the restore makes no progress.
-    #[deprecated = "Trouble=>Stalled"]
-    Trouble {
+    #[serde(rename = "Trouble")]
+    Stalled {
         /// The restore's number.
         number: u64,
         /// Why the restore makes no progress, or empty if it makes progress again.
-        #[deprecated = "why=>error"]
-        why: String,
+        #[serde(rename = "why")]
+        error: String,
         /// Whether all friends answer and none has ever had a backup of the service.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         never_kept: bool,
@@ -224,15 +224,14 @@ pub enum RestoreOrder {
     Impossible {
         /// The restore's number.
         number: u64,
-        #[deprecated = "why=>reason"]
-        why: Impossible,
+        #[serde(rename = "why")]
+        reason: Impossible,
     },
 }
 
 impl RestoreStage {
     /// Whether the service must not run in this stage.
-    #[deprecated = "holds=>holds_service"]
-    pub fn holds(self) -> bool {
+    pub fn holds_service(self) -> bool {
         matches!(self, Self::Filling { held: true } | Self::Swapping | Self::Undoing)
     }
 
@@ -249,8 +248,7 @@ impl RestoreOptions {
     }
 
     /// Whether the newest backup of any friend may be used.
-    #[deprecated = "is_open=>accepts_any_backup"]
-    pub fn is_open(&self) -> bool {
+    pub fn accepts_any_backup(&self) -> bool {
         self.from.is_none() && self.snapshot.is_none() && self.as_of_s.is_none()
     }
 
@@ -262,17 +260,17 @@ impl RestoreOptions {
 
 impl Restore {
     /// Creates a restore in its first stage. `held` says whether the service waits for it.
-    pub fn new(number: u64, wish: RestoreOptions, held: bool, begun_ms: UnixMs) -> Self {
+    pub fn new(number: u64, options: RestoreOptions, held: bool, begun_ms: UnixMs) -> Self {
         Self {
             number,
-            wish,
+            options,
             stage: RestoreStage::Filling { held },
             turn: 0,
             begun_ms,
-            trouble: String::new(),
+            error: String::new(),
             obstacle: None,
             never_kept: false,
-            is_since: false,
+            is_after_empty_start: false,
             source: None,
             replaces: None,
             images: Vec::new(),
@@ -350,13 +348,16 @@ impl State {
     /// files were swapped, or all mailboxes merged.
     pub(crate) fn restores_everything(&self, service: &ServiceName) -> bool {
         let Some(restore) = self.restores.get(service) else { return false };
-        let brings_all = match &restore.wish.path {
+        let brings_all = match &restore.options.path {
             None => !restore.stage.is_before_the_swap(),
             Some(path) => {
                 restore.stage == RestoreStage::Cleaning && self.mailboxes(service).as_ref() == Some(path)
             }
         };
-        brings_all && !restore.is_undone() && !restore.is_since && restore.wish.deleted_since_s.is_none()
+        brings_all
+            && !restore.is_undone()
+            && !restore.is_after_empty_start
+            && restore.options.deleted_since_s.is_none()
     }
 
     /// Why the last restore of a service ended without restoring anything, if what was asked for did not exist.
@@ -396,12 +397,11 @@ impl State {
 
     /// Returns the folder with all mailboxes of a mail service, as `VOLUME/PATH`. It can be merged message by message.
     pub fn mailboxes(&self, service: &ServiceName) -> Option<String> {
-        self.place_of_mailboxes(service).map(|(volume, folder)| format!("{volume}/{folder}"))
+        self.mailboxes_location(service).map(|(volume, folder)| format!("{volume}/{folder}"))
     }
 
     /// Returns the volume with the mailboxes of a mail service, and the path of their folder in it.
-    #[deprecated = "place_of_mailboxes=>mailboxes_location"]
-    pub fn place_of_mailboxes(&self, service: &ServiceName) -> Option<(&VolumeName, String)> {
+    pub fn mailboxes_location(&self, service: &ServiceName) -> Option<(&VolumeName, String)> {
         let spec = self.declared_service(service)?;
         let is_data = |path: &str| path.trim_end_matches('/') == MAIL_DATA;
         let mount = spec.volumes.iter().find(|mount| is_data(&mount.path))?;
@@ -457,7 +457,7 @@ impl State {
 
     /// Returns the [fetching restore](Self::fetching_restore), if it is about the same files as `options`.
     pub fn fetching_restore_of(&self, service: &ServiceName, options: &RestoreOptions) -> Option<&Restore> {
-        self.fetching_restore(service).filter(|restore| restore.wish.path == options.path)
+        self.fetching_restore(service).filter(|restore| restore.options.path == options.path)
     }
 
     /// What a restore is about, as a person would say it: a mailbox, a path in the container, or all files.
@@ -490,10 +490,10 @@ impl State {
         let Some(restore) = self.restores.get(service) else { return self.is_between_versions(service) };
         match restore.stage {
             RestoreStage::Swapped => false,
-            RestoreStage::Filling { held: false } if !restore.wish.merges() => {
+            RestoreStage::Filling { held: false } if !restore.options.merges() => {
                 self.has_backups_read_in_place(service)
             }
-            stage => stage.holds(),
+            stage => stage.holds_service(),
         }
     }
 
@@ -501,7 +501,7 @@ impl State {
     pub fn has_swapped_since(&self, earlier: &State, service: &ServiceName) -> bool {
         let swap_in = |state: &State| {
             let restore = state.restores.get(service)?;
-            let has_begun = !restore.wish.merges() && !restore.stage.is_before_the_swap();
+            let has_begun = !restore.options.merges() && !restore.stage.is_before_the_swap();
             has_begun.then_some((restore.number, restore.turn))
         };
         swap_in(self).is_some_and(|now| Some(now) != swap_in(earlier))

@@ -31,8 +31,8 @@ pub enum Impossible {
     },
     /// `path` is a database, or a part of one, and can't be merged.
     Database {
-        #[deprecated = "named=>path"]
-        named: String,
+        #[serde(rename = "named")]
+        path: String,
         is_part: bool,
         engine: String,
         replacement: Replacement,
@@ -50,19 +50,18 @@ pub struct PathNotFound {
     /// The missing path, as a person would type it.
     pub path: String,
     /// The nearest folder above the path that the backup has, and its content. `None` if the backup has no files.
-    pub nearest: Option<(Listed, Names)>,
+    pub nearest: Option<(ListingKind, Names)>,
     /// The places all of whose backups were read.
     pub searched: Vec<HomeName>,
     /// Whether the search covered only the backups since some time.
-    #[deprecated = "is_since=>is_time_limited"]
-    pub is_since: bool,
+    #[serde(rename = "is_since")]
+    pub is_time_limited: bool,
     pub absent: Vec<Absence>,
 }
 
 /// What the names in a folder of a backup stand for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[deprecated = "Listed=>ListingKind"]
-pub enum Listed {
+pub enum ListingKind {
     Volumes,
     Mailboxes,
     MailFolders { account: String },

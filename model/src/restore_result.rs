@@ -1,7 +1,7 @@
 //! What a restore has brought back, and what it has left out.
 
 use crate::name::{HomeName, ServiceName};
-use crate::spec::suggest::shell_word;
+use crate::spec::suggest::shell_quote;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -134,7 +134,7 @@ pub struct Replacement {
 
 impl Replacement {
     pub fn command(&self, service: &ServiceName) -> String {
-        let mut command = format!("thermidor restore {service} {} --replace", shell_word(&self.path));
+        let mut command = format!("thermidor restore {service} {} --replace", shell_quote(&self.path));
         if let Some(from) = &self.from {
             command += &format!(" --from {from}");
         }

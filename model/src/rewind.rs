@@ -12,30 +12,28 @@ const VALIDITY_END: u64 = 4_000_000_000;
 impl State {
     /// Records that a volume goes on from a replica that lacks acknowledged writes. Each mark differs from the previous
     /// mark, whatever the clock says.
-    #[deprecated = "note_rewind=>record_rewind"]
-    pub(crate) fn note_rewind(&mut self, at: UnixMs, volume: &VolumeName) {
+    pub(crate) fn record_rewind(&mut self, at: UnixMs, volume: &VolumeName) {
         let mark = self.rewound.entry(volume.clone()).or_default();
         *mark = at.max(mark.saturating_add(1));
     }
 
     /// Records a rewind of every volume with replicas, because a rescue may have left any replica behind unnoticed.
-    #[deprecated = "note_rescue=>record_rescue"]
-    pub(crate) fn note_rescue(&mut self, at: UnixMs) {
+    pub(crate) fn record_rescue(&mut self, at: UnixMs) {
         let replicated = self.volumes.iter().filter(|(_, volume)| !volume.driver.is_folder());
         let names: Vec<_> = replicated.map(|(name, _)| name.clone()).collect();
         for name in names {
-            self.note_rewind(at, &name);
+            self.record_rewind(at, &name);
         }
     }
 
     /// When the volume with a mail service's mailboxes last went back in time.
     pub fn mail_rewound(&self, service: &ServiceName) -> Option<UnixMs> {
-        self.rewound.get(self.place_of_mailboxes(service)?.0).copied()
+        self.rewound.get(self.mailboxes_location(service)?.0).copied()
     }
 
     /// The volumes that hold the mailboxes of a mail service.
     pub fn mail_volumes(&self) -> impl Iterator<Item = &VolumeName> {
-        self.services.keys().filter_map(|service| Some(self.place_of_mailboxes(service)?.0))
+        self.services.keys().filter_map(|service| Some(self.mailboxes_location(service)?.0))
     }
 }
 
@@ -121,7 +119,7 @@ mod tests {
         let mut state = mail_home();
         let sets = [(box_volume(), state.volumes[&box_volume()].set_version)].into();
         let epoch_was = state.services[&mail()].epoch;
-        let why = ActivationReason::Failover;
+        let cause = ActivationReason::Failover;
         done(
             &mut state,
             Command::Activate {
@@ -129,7 +127,7 @@ mod tests {
                 epoch_was,
                 to: 2,
                 sets,
-                why,
+                cause,
                 reason: StartReason::Requested,
             },
         );

@@ -93,8 +93,7 @@ fn only_hash(hashes: &BTreeSet<[u8; 32]>) -> Option<[u8; 32]> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Pace {
     /// The interval between the beginnings of two passes.
-    #[deprecated = "pass_every_ms=>pass_interval_ms"]
-    pub pass_every_ms: u64,
+    pub pass_interval_ms: u64,
     /// How long a volume's first pass waits for its file system and its replicas. It would otherwise only find holes.
     pub first_pass_delay_ms: u64,
     /// The shortest interval between two extents in an automatic pass.
@@ -102,27 +101,24 @@ pub struct Pace {
     /// The longest interval between two extents in an automatic pass.
     pub interval_max_ms: u64,
     /// How many extents are scrubbed in parallel in a pass that a person asked for.
-    #[deprecated = "at_once=>concurrency"]
-    pub at_once: usize,
+    pub concurrency: usize,
     /// The number of extents after which progress is recorded.
-    #[deprecated = "note_extents=>record_after_extents"]
-    pub note_extents: u64,
+    pub record_after_extents: u64,
     /// The time after which progress is recorded, even if fewer extents were scrubbed.
-    #[deprecated = "note_ms=>record_interval_ms"]
-    pub note_ms: u64,
+    pub record_interval_ms: u64,
 }
 
 impl Default for Pace {
     /// One pass a week, at 1 to 10 MiB/s on each disk.
     fn default() -> Self {
         Self {
-            pass_every_ms: 7 * 24 * 3600 * 1000,
+            pass_interval_ms: 7 * 24 * 3600 * 1000,
             first_pass_delay_ms: 60_000,
             interval_min_ms: 100,
             interval_max_ms: 1_000,
-            at_once: 4,
-            note_extents: 4096,
-            note_ms: 600_000,
+            concurrency: 4,
+            record_after_extents: 4096,
+            record_interval_ms: 600_000,
         }
     }
 }
@@ -131,7 +127,7 @@ impl Pace {
     /// The interval between two extents with which a pass ends halfway to the next one, even if none of the rest is a
     /// hole. The other half is for resyncs, and for times in which the service does not run.
     pub fn interval_ms(&self, record: &ScrubRecord, now_ms: UnixMs) -> u64 {
-        let remaining_ms = record.began_ms.saturating_add(self.pass_every_ms / 2).saturating_sub(now_ms);
+        let remaining_ms = record.began_ms.saturating_add(self.pass_interval_ms / 2).saturating_sub(now_ms);
         let remaining_extents = record.extents.saturating_sub(record.next).max(1);
         (remaining_ms / remaining_extents).clamp(self.interval_min_ms, self.interval_max_ms)
     }
@@ -243,8 +239,8 @@ pub struct ScrubRecord {
     pub pass: u64,
     pub running: bool,
     /// Whether a person asked for this pass, which then runs at full speed.
-    #[deprecated = "asked=>is_requested"]
-    pub asked: bool,
+    #[serde(rename = "asked")]
+    pub is_requested: bool,
     /// The next extent to scrub.
     pub next: u64,
     /// Number of extents of the volume.
@@ -282,8 +278,7 @@ impl ScrubRecord {
             .collect()
     }
 
-    #[deprecated = "note_repair=>record_repair"]
-    pub fn note_repair(&mut self, repair: Repair) {
+    pub fn record_repair(&mut self, repair: Repair) {
         self.repaired += 1;
         self.repaired_ever += 1;
         self.repairs.push(repair);
@@ -291,8 +286,7 @@ impl ScrubRecord {
         self.repairs.drain(..surplus);
     }
 
-    #[deprecated = "note_finding=>record_finding"]
-    pub fn note_finding(&mut self, extent: u64, finding: Finding) {
+    pub fn record_finding(&mut self, extent: u64, finding: Finding) {
         if self.open.len() < FINDINGS_MAX || self.open.contains_key(&extent) {
             self.open.insert(extent, finding);
         } else {

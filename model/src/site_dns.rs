@@ -7,18 +7,16 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 /// The name prefix of the secrets that the home makes for the DNS challenge, and replaces after a theft.
-#[deprecated = "SITE_SECRETS=>SITE_SECRET_PREFIX"]
-pub const SITE_SECRETS: &str = "certificate/site-";
+pub const SITE_SECRET_PREFIX: &str = "certificate/site-";
 
 /// The secret with the key of the ACME account that answers DNS challenges.
 pub const SITE_ACCOUNT_SECRET: &str = "certificate/site-account";
 
 /// The name prefix of the secrets with sites' certificates. The site's name follows it.
-#[deprecated = "SITE_CERTIFICATE_SECRETS=>SITE_CERTIFICATE_SECRET_PREFIX"]
-pub const SITE_CERTIFICATE_SECRETS: &str = "certificate/site-of-";
+pub const SITE_CERTIFICATE_SECRET_PREFIX: &str = "certificate/site-of-";
 
 pub fn certificate_secret(site: &str) -> String {
-    format!("{SITE_CERTIFICATE_SECRETS}{site}")
+    format!("{SITE_CERTIFICATE_SECRET_PREFIX}{site}")
 }
 
 /// A site whose records the home writes.
@@ -112,8 +110,7 @@ impl HomeSpec {
 
 /// What the DNS has at a site's name.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[deprecated = "FoundName=>NameRecords"]
-pub enum FoundName {
+pub enum NameRecords {
     /// The name's own address records. A free name has none.
     Addresses(BTreeSet<IpAddr>),
     /// A CNAME record, and the addresses to which it leads.
@@ -135,19 +132,19 @@ pub enum SiteStep {
 
 /// Decides how a name comes to lead to `wanted`. `own` are the addresses that the home has given it before.
 pub fn next_step(
-    records: &FoundName,
+    records: &NameRecords,
     wanted: &BTreeSet<IpAddr>,
     own: &BTreeSet<IpAddr>,
     is_for_lan: bool,
 ) -> SiteStep {
     let current = match records {
-        FoundName::Addresses(current) => current,
+        NameRecords::Addresses(current) => current,
         // While the answer to a DNS challenge stands below a name, no wildcard applies to that name (RFC 4592).
-        FoundName::Wildcard(_) if is_for_lan => &BTreeSet::new(),
-        FoundName::Alias(_, current) | FoundName::Wildcard(current) if !current.is_disjoint(wanted) => {
+        NameRecords::Wildcard(_) if is_for_lan => &BTreeSet::new(),
+        NameRecords::Alias(_, current) | NameRecords::Wildcard(current) if !current.is_disjoint(wanted) => {
             return SiteStep::Follow;
         }
-        FoundName::Alias(..) | FoundName::Wildcard(_) => return SiteStep::Foreign,
+        NameRecords::Alias(..) | NameRecords::Wildcard(_) => return SiteStep::Foreign,
     };
 
     // The home does not detect its IPv6 address, so a person may have added it to the home's record.
@@ -171,8 +168,8 @@ mod tests {
     #[test]
     fn only_a_free_name_and_the_homes_own_addresses_are_written() {
         let keep = |add, remove| SiteStep::Keep { add: set(add), remove: set(remove) };
-        let records = |text| FoundName::Addresses(set(text));
-        let alias = |text| FoundName::Alias("box.example.net".into(), set(text));
+        let records = |text| NameRecords::Addresses(set(text));
+        let alias = |text| NameRecords::Alias("box.example.net".into(), set(text));
 
         for (found, is_for_lan, step) in [
             (records(""), false, keep("192.0.2.2", "")),
@@ -185,10 +182,10 @@ mod tests {
             (alias("192.0.2.2"), false, SiteStep::Follow),
             (alias("192.0.2.1"), true, SiteStep::Foreign),
             (alias(""), true, SiteStep::Foreign),
-            (FoundName::Wildcard(set("192.0.2.2")), false, SiteStep::Follow),
-            (FoundName::Wildcard(set("192.0.2.9")), false, SiteStep::Foreign),
-            (FoundName::Wildcard(set("192.0.2.2")), true, keep("192.0.2.2", "")),
-            (FoundName::Wildcard(set("192.0.2.9")), true, keep("192.0.2.2", "")),
+            (NameRecords::Wildcard(set("192.0.2.2")), false, SiteStep::Follow),
+            (NameRecords::Wildcard(set("192.0.2.9")), false, SiteStep::Foreign),
+            (NameRecords::Wildcard(set("192.0.2.2")), true, keep("192.0.2.2", "")),
+            (NameRecords::Wildcard(set("192.0.2.9")), true, keep("192.0.2.2", "")),
         ] {
             assert_eq!(
                 next_step(&found, &set("192.0.2.2"), &set("192.0.2.1"), is_for_lan),

@@ -27,11 +27,11 @@ pub struct SpreadRecord {
     pub void_head: Option<u64>,
     /// How many more of the friends that responded can be lost before some pack is lost. It is negative if some pack
     /// can't be read now.
-    #[deprecated = "bears=>tolerable_losses"]
-    pub bears: Option<i16>,
+    #[serde(rename = "bears")]
+    pub tolerable_losses: Option<i16>,
     /// When the holders were last checked.
-    #[deprecated = "looked=>checked_ms"]
-    pub looked: UnixMs,
+    #[serde(rename = "looked")]
+    pub checked_ms: UnixMs,
     /// Whether filling has made way for other tasks, and goes on at once.
     pub is_filling: bool,
 }
@@ -46,9 +46,9 @@ pub struct HolderRecord {
     /// The number of the last head that the friend got.
     pub head: Option<u64>,
     /// How many files the friend lacked when it last responded.
-    #[deprecated = "lacks=>missing_files"]
-    pub lacks: u64,
-    /// Damaged files that are not replaced yet, as `KIND/NAME`; at most [`DOUBTS_MAX`](crate::backup::DOUBTS_MAX).
+    #[serde(rename = "lacks")]
+    pub missing_files: u64,
+    /// Damaged files that are not replaced yet, as `KIND/NAME`; at most [`DOUBTFUL_PACKS_MAX`](crate::backup::DOUBTFUL_PACKS_MAX).
     pub damaged: BTreeSet<String>,
     /// Whether the friend's vault has checked all files since the last damage was found.
     #[serde(default)]
@@ -56,8 +56,8 @@ pub struct HolderRecord {
     /// Since when the friend leaves retention challenges unanswered. It counts as lost until it answers them correctly.
     pub unanswered_since: Option<UnixMs>,
     /// Why the friend can't take its shares.
-    #[deprecated = "trouble=>failure"]
-    pub trouble: Option<BackupFailure>,
+    #[serde(rename = "trouble")]
+    pub failure: Option<BackupFailure>,
     /// Whether the friend did not respond at the last check.
     pub is_away: bool,
     /// When the friend was last found to have lost or changed something, and what. This stays after the repair.
@@ -75,7 +75,7 @@ impl SpreadRecord {
         for (name, holder) in &mut record.holders {
             let is_former = !friends.contains(name);
             if is_former && !holder.is_former && !holder.is_away && holder.head.is_some() {
-                record.bears = record.bears.map(|losses| losses - 1);
+                record.tolerable_losses = record.tolerable_losses.map(|losses| losses - 1);
             }
             holder.is_former = is_former;
         }
@@ -106,18 +106,21 @@ impl SpreadRecord {
 
     /// Whether a holder had all of the backup when it last responded.
     pub fn is_complete(&self, holder: &HolderRecord) -> bool {
-        self.head.is_some() && holder.head == self.head && holder.lacks == 0 && holder.damaged.is_empty()
+        self.head.is_some()
+            && holder.head == self.head
+            && holder.missing_files == 0
+            && holder.damaged.is_empty()
     }
 
     /// Whether some friend has to be filled, or checked again.
     pub fn needs_filling(&self) -> bool {
-        self.present_holders().any(|(_, holder)| !self.is_complete(holder) || holder.trouble.is_some())
+        self.present_holders().any(|(_, holder)| !self.is_complete(holder) || holder.failure.is_some())
     }
 
     /// Returns a text such as "3 of 5 friends are needed, and 2 more may be lost".
     pub fn describe(&self) -> String {
         let layout = format!("{} of {} friends are needed", self.needed, self.present_holders().count());
-        match self.bears {
+        match self.tolerable_losses {
             None => layout,
             Some(..0) => format!("{layout}, and a part of the backup can't be read now"),
             Some(0) => format!("{layout}, and no more may be lost"),
@@ -127,8 +130,8 @@ impl SpreadRecord {
 
     /// Returns what is wrong with a holder now, as a text that follows its name.
     pub fn shortcoming(&self, holder: &HolderRecord) -> Option<String> {
-        match (&holder.trouble, holder.lacks) {
-            (Some(failure), _) => Some(failure.why.clone()),
+        match (&holder.failure, holder.missing_files) {
+            (Some(failure), _) => Some(failure.error.clone()),
             _ if holder.unanswered_since.is_some() => Some("has not answered its last spot checks".into()),
             _ if self.head.is_none() || self.is_complete(holder) => None,
             (None, 0) => Some("waits to be filled".into()),
@@ -167,7 +170,7 @@ mod tests {
         let mut record = SpreadRecord::for_friends(None, &homes("a b c d e"));
         record.holders.values_mut().for_each(|holder| holder.head = Some(7));
         record.head = Some(7);
-        record.bears = Some(2);
+        record.tolerable_losses = Some(2);
         assert!(!record.needs_filling());
 
         let replaced = SpreadRecord::for_friends(Some(&record), &homes("a b c d f"));

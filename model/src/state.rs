@@ -61,8 +61,8 @@ pub struct State {
     pub generation_ms: UnixMs,
     /// The newer generation of this home, if a notice of one arrived.
     #[serde(default)]
-    #[deprecated = "outlived=>newer_generation"]
-    pub outlived: Option<NewerGeneration>,
+    #[serde(rename = "outlived")]
+    pub newer_generation: Option<NewerGeneration>,
     pub timing: Timing,
     /// The public part of the home's certificate authority, as PEM.
     pub authority_pem: String,
@@ -83,8 +83,8 @@ pub struct State {
     pub inherited_heating: crate::heat::InheritedHeating,
     /// Whether the household has been notified that `mqtt:` leaves Home Assistant open.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[deprecated = "has_told_of_assistant=>has_warned_of_assistant"]
-    pub has_told_of_assistant: bool,
+    #[serde(rename = "has_told_of_assistant")]
+    pub has_warned_of_assistant: bool,
     /// CLI changes to fields that home.yaml also sets.
     pub overrides: Overrides,
     pub services: BTreeMap<ServiceName, Service>,
@@ -249,7 +249,7 @@ impl Default for State {
             home: None,
             generation: 1,
             generation_ms: 0,
-            outlived: None,
+            newer_generation: None,
             timing: Timing::default(),
             authority_pem: String::new(),
             keys: Keys::default(),
@@ -259,7 +259,7 @@ impl Default for State {
             declared: None,
             time_zone: None,
             inherited_heating: Default::default(),
-            has_told_of_assistant: false,
+            has_warned_of_assistant: false,
             overrides: Overrides::default(),
             services: BTreeMap::new(),
             last_runs: BTreeMap::new(),
@@ -447,8 +447,8 @@ pub struct Service {
     /// When the present active was chosen.
     pub since_ms: UnixMs,
     /// Where a person asked to move it (`thermidor move`), until the planner has done or refused that.
-    #[deprecated = "wish=>requested_move"]
-    pub wish: Option<NodeId>,
+    #[serde(rename = "wish")]
+    pub requested_move: Option<NodeId>,
     /// The times at which heat moved the service in the last 24 hours, at most 32 entries.
     pub moved_ms: Vec<UnixMs>,
     /// Radiators on which it crashed too often, and until when it avoids them.
@@ -487,8 +487,8 @@ pub struct Moving {
     pub to: Option<NodeId>,
     /// [`ActivationReason::Heat`], or [`ActivationReason::Planned`] if a person asked for the move, the radiator is
     /// off, or the service crashed on it.
-    #[deprecated = "why=>reason"]
-    pub why: ActivationReason,
+    #[serde(rename = "why")]
+    pub reason: ActivationReason,
 }
 
 /// What the active should do with a service.
@@ -703,8 +703,7 @@ impl State {
     }
 
     /// Whether a service runs with other volumes than home.yaml gives it now.
-    #[deprecated = "is_to_change_volumes=>has_pending_volume_change"]
-    pub fn is_to_change_volumes(&self, service: &ServiceName) -> bool {
+    pub fn has_pending_volume_change(&self, service: &ServiceName) -> bool {
         let is_declared = self.declared_service(service).is_some();
         let is_active = self.active_radiator(service).is_some();
         let attached = self.attached_volumes(service).map(|(name, _)| name);

@@ -16,8 +16,8 @@ pub struct NewerGeneration {
     /// The friend whose vault passed the notice on.
     pub from: HomeName,
     /// When the notice arrived here.
-    #[deprecated = "heard_ms=>received_ms"]
-    pub heard_ms: UnixMs,
+    #[serde(rename = "heard_ms")]
+    pub received_ms: UnixMs,
     /// When a person decided that this home continues all the same.
     #[serde(default)]
     pub overruled_ms: Option<UnixMs>,
@@ -42,7 +42,7 @@ impl State {
 
     /// The newer generation because of which this home's services are stopped.
     pub fn superseded_by(&self) -> Option<&NewerGeneration> {
-        self.outlived.as_ref().filter(|known| known.overruled_ms.is_none())
+        self.newer_generation.as_ref().filter(|known| known.overruled_ms.is_none())
     }
 
     /// Whether a command is refused because the home is superseded, and the command would start a service or decide
@@ -51,7 +51,7 @@ impl State {
         let decides_what_runs = matches!(
             command,
             Command::Activate { .. }
-                | Command::Wish { .. }
+                | Command::RequestMove { .. }
                 | Command::Declare { .. }
                 | Command::Restore { .. }
                 | Command::Update { .. }

@@ -2,7 +2,7 @@
 
 use crate::app_start::PartReport;
 use crate::failure::Failure;
-use crate::folder_observation::FolderLook;
+use crate::folder_observation::FolderObservation;
 use crate::known_since::KnownSince;
 use crate::name::{NodeId, ServiceName, UnixMs, VolumeName};
 use crate::problem::Problem;
@@ -61,7 +61,7 @@ pub struct Report {
     pub image_age_days: BTreeMap<ServiceName, u64>,
     /// What the radiator finds in the folders of apps that the home does not know yet, or `None` for a missing path.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub host_folders: BTreeMap<ServiceName, BTreeMap<String, Option<FolderLook>>>,
+    pub host_folders: BTreeMap<ServiceName, BTreeMap<String, Option<FolderObservation>>>,
     /// The services that their containers keep from leaving this radiator for heat.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub layer_ties: BTreeMap<ServiceName, crate::layer::LayerTie>,
@@ -80,8 +80,8 @@ pub struct Report {
     pub shutdown_ms: Option<u64>,
     /// Why the radiator can't add or remove the floating address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[deprecated = "address_trouble=>address_error"]
-    pub address_trouble: Option<String>,
+    #[serde(rename = "address_trouble")]
+    pub address_error: Option<String>,
     /// Services with a published port that its ingress can't open.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub blocked_ports: BTreeMap<ServiceName, BlockedPort>,
@@ -100,8 +100,8 @@ pub struct Report {
 pub struct BlockedPort {
     pub port: u16,
     /// What blocks the port, as a text for people.
-    #[deprecated = "why=>error"]
-    pub why: String,
+    #[serde(rename = "why")]
+    pub error: String,
     /// How long the radiator's daemon has seen the port blocked.
     pub blocked_ms: u64,
 }
@@ -116,7 +116,7 @@ impl BlockedPort {
         crate::placement::Hindrance::PortBlocked {
             radiator: radiator.to_owned(),
             port: self.port,
-            error: self.why.clone(),
+            error: self.error.clone(),
         }
     }
 }
@@ -191,8 +191,8 @@ pub struct Instance {
 #[serde(default)]
 pub struct Serving {
     /// Whether the instance has not responded since its start.
-    #[deprecated = "awaits_answer=>awaits_response"]
-    pub awaits_answer: bool,
+    #[serde(rename = "awaits_answer")]
+    pub awaits_response: bool,
     /// Whether the instance is paused or stopped while a backup captures its volumes.
     pub held_for_backup: bool,
     /// Whether the container has ended with code 0.
@@ -414,9 +414,7 @@ pub const CRASHES_MAX: u32 = 5;
 
 /// How long the container engine may fail to respond before a service leaves the radiator, although its container still
 /// runs there. An upgrade of the engine takes less, and must move nothing.
-#[deprecated = "ENGINE_AWAY_MAX_MS=>ENGINE_AWAY_TIMEOUT_MS"]
-pub const ENGINE_AWAY_MAX_MS: u64 = 60_000;
+pub const ENGINE_AWAY_TIMEOUT_MS: u64 = 60_000;
 
 /// How long the container engine may fail to respond before a service whose container has ended leaves the radiator.
-#[deprecated = "ENGINE_RESTART_MAX_MS=>ENGINE_RESTART_TIMEOUT_MS"]
-pub const ENGINE_RESTART_MAX_MS: u64 = 10_000;
+pub const ENGINE_RESTART_TIMEOUT_MS: u64 = 10_000;

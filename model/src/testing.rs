@@ -48,7 +48,7 @@ pub fn mail_on(volume: VolumeName) -> ServiceSpec {
         accounts: BTreeMap::new(),
         message_max_bytes: 1_000_000,
         certificate: None,
-        probe_every_s: 300,
+        probe_interval_s: 300,
         features: Box::default(),
     };
     ServiceSpec {
@@ -294,9 +294,9 @@ pub fn serving_home(radiators: usize, active: NodeId) -> State {
     }
 
     let sets = [(box_volume(), state.volumes[&box_volume()].set_version)].into();
-    let why = crate::command::ActivationReason::Start;
+    let cause = crate::command::ActivationReason::Start;
     let reason = crate::placement::StartReason::Placed { wanted_w: None };
-    done(&mut state, Command::Activate { service: mail(), epoch_was: 0, to: active, sets, why, reason });
+    done(&mut state, Command::Activate { service: mail(), epoch_was: 0, to: active, sets, cause, reason });
 
     for node in standbys {
         let volume = &state.volumes[&box_volume()];
@@ -333,7 +333,7 @@ pub fn home_with_job() -> State {
 /// Records that the service of [`home_with_job`] has completed.
 pub fn complete(state: &mut State) {
     let run = state.open_job_run(&mail()).expect("a job that is active");
-    done(state, Command::NoteCompletion { service: mail(), run });
+    done(state, Command::RecordCompletion { service: mail(), run });
 }
 
 /// Records so many events that the list keeps none from before.

@@ -63,13 +63,13 @@ pub struct TieReport {
     /// Whether the radiator's last probe of the declared place has succeeded.
     pub reaches_place: bool,
     /// Why the last probe has failed.
-    #[deprecated = "trouble=>error"]
-    pub trouble: Option<String>,
+    #[serde(rename = "trouble")]
+    pub error: Option<String>,
     /// The round that the radiator has found prepared at the place, without any claim, and is able to claim.
     pub ready_for: Option<u64>,
     /// The round that the radiator has tried to claim, or in which it has found a claim, or which it no longer finds.
-    #[deprecated = "has_spent=>spent_round"]
-    pub has_spent: Option<u64>,
+    #[serde(rename = "has_spent")]
+    pub spent_round: Option<u64>,
 }
 
 /// Whether a home with a tie-breaker survives the loss of either radiator.
@@ -93,8 +93,8 @@ pub enum Unarmed {
     LacksData(NodeId),
     PlaceUnreachable {
         node: NodeId,
-        #[deprecated = "trouble=>error"]
-        trouble: String,
+        #[serde(rename = "trouble")]
+        error: String,
     },
     /// Nothing is in the way: a probe or the next round is awaited.
     Arming,
@@ -114,7 +114,7 @@ impl HomeSpec {
         if is_unchanged && state.friends.contains_key(name) {
             return None;
         }
-        let why = state.why_not_lending(name)?;
+        let why = state.not_lending_reason(name)?;
         Some(DeclarationRefusal::TieBreakerWithoutVault { name: name.clone(), why })
     }
 }
@@ -125,7 +125,7 @@ impl State {
         let name = self.spec()?.tie_breaker.as_ref()?;
         match self.backup_place(name) {
             Some(spec) => Some(TiePlace::Own { name: name.clone(), spec: spec.clone().into() }),
-            None => self.why_not_lending(name).is_none().then(|| TiePlace::Friend(name.clone())),
+            None => self.not_lending_reason(name).is_none().then(|| TiePlace::Friend(name.clone())),
         }
     }
 

@@ -27,11 +27,11 @@ pub struct Timing {
     /// How long a replica may fail to respond before it is dropped from the in-sync set.
     pub replica_timeout_ms: u64,
     /// How long the ingress holds a new connection while its service is down.
-    #[deprecated = "park_max_ms=>park_timeout_ms"]
-    pub park_max_ms: u64,
+    #[serde(rename = "park_max_ms")]
+    pub park_timeout_ms: u64,
     /// How long a service may run without its radiator's daemon.
-    #[deprecated = "daemon_absent_max_ms=>daemon_absent_timeout_ms"]
-    pub daemon_absent_max_ms: u64,
+    #[serde(rename = "daemon_absent_max_ms")]
+    pub daemon_absent_timeout_ms: u64,
     /// How long a voter may fail to respond before it loses its vote.
     pub forget_after_ms: u64,
     /// The interval of a radiator's reports to the leader.
@@ -49,8 +49,8 @@ impl Default for Timing {
             renew_ms: 100,
             fence_ms: 100,
             replica_timeout_ms: 500,
-            park_max_ms: 10_000,
-            daemon_absent_max_ms: 60_000,
+            park_timeout_ms: 10_000,
+            daemon_absent_timeout_ms: 60_000,
             forget_after_ms: 600_000,
             report_ms: 500,
         }
@@ -110,7 +110,7 @@ impl Timing {
             renew_ms: self.renew_ms * factor,
             fence_ms: self.fence_ms * factor,
             replica_timeout_ms: self.replica_timeout_ms * factor,
-            daemon_absent_max_ms: self.daemon_absent_max_ms * factor,
+            daemon_absent_timeout_ms: self.daemon_absent_timeout_ms * factor,
             ..self
         }
     }
@@ -127,7 +127,7 @@ impl Timing {
 
     /// Returns the length of a lease during a planned restart of the only voter.
     pub fn extended_lease_ms(&self) -> u64 {
-        self.daemon_absent_max_ms.max(self.lease_ms)
+        self.daemon_absent_timeout_ms.max(self.lease_ms)
     }
 
     pub const fn ms(ms: u64) -> Duration {

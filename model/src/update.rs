@@ -31,8 +31,7 @@ pub const WAIT_DEFAULT_S: u64 = 60;
 pub const TIMEOUT_DEFAULT_S: u64 = 600;
 
 /// The hint for the way out of [`UpdateStage::Swapping`], which can't be cancelled.
-#[deprecated = "IF_FULL=>FULL_VOLUME_HINT"]
-pub const IF_FULL: &str = "if its volume is full, raise `size:` in home.yaml, leave the rest as it was before the update, and apply that";
+pub const FULL_VOLUME_HINT: &str = "if its volume is full, raise `size:` in home.yaml, leave the rest as it was before the update, and apply that";
 
 /// What an [`ImageChange`] shows for an image without a name.
 const BUILT_IMAGE: &str = "a built image";
@@ -56,8 +55,7 @@ impl VersionChange {
 
 /// The update that a person asked for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[deprecated = "UpdateWish=>UpdateOptions"]
-pub struct UpdateWish {
+pub struct UpdateOptions {
     /// The changes, by part or under [`WHOLE_SERVICE`].
     pub changes: BTreeMap<PartName, VersionChange>,
     /// How long the new version must be healthy.
@@ -116,8 +114,8 @@ pub struct UpdateSnapshot {
 pub struct Update {
     /// The update's number. Updates and restores are counted together, because both exchange files by their number.
     pub number: u64,
-    #[deprecated = "wish=>options"]
-    pub wish: UpdateWish,
+    #[serde(rename = "wish")]
+    pub options: UpdateOptions,
     pub stage: UpdateStage,
     /// When this stage began.
     pub since_ms: UnixMs,
@@ -127,8 +125,8 @@ pub struct Update {
     #[serde(default, skip_serializing_if = "is_default")]
     pub keeps_data: bool,
     /// What has gone wrong; empty if nothing has.
-    #[deprecated = "why=>causes"]
-    pub why: UpdateCauses,
+    #[serde(rename = "why")]
+    pub causes: UpdateCauses,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied: Option<AppliedChange>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -168,8 +166,8 @@ pub enum UpdateEnd {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdateOutcome {
     pub end: UpdateEnd,
-    #[deprecated = "why=>causes"]
-    pub why: UpdateCauses,
+    #[serde(rename = "why")]
+    pub causes: UpdateCauses,
     /// Whether `apply` has begun the update.
     pub is_applied: bool,
     pub kept: Option<KeptData>,
@@ -217,8 +215,8 @@ pub enum NoUpdate {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UpdateOrder {
     Begin {
-        #[deprecated = "wish=>options"]
-        wish: UpdateWish,
+        #[serde(rename = "wish")]
+        options: UpdateOptions,
     },
     /// `thermidor update --cancel`: the version that the home has now stays.
     Cancel,
@@ -262,8 +260,7 @@ pub enum StageResult {
 
 impl UpdateStage {
     /// Whether the service must not run in this stage.
-    #[deprecated = "holds=>holds_service"]
-    pub fn holds(self) -> bool {
+    pub fn holds_service(self) -> bool {
         matches!(self, Self::Stopping | Self::Copying | Self::Swapping)
     }
 
@@ -311,7 +308,7 @@ impl Update {
 
     /// Returns which data stays because of [`Self::keeps_data`].
     pub fn kept(&self) -> Option<KeptData> {
-        let is_web = self.wish.changes.values().any(|change| change.image.starts_with("thermidor/web:"));
+        let is_web = self.options.changes.values().any(|change| change.image.starts_with("thermidor/web:"));
         self.keeps_data.then_some(if is_web { KeptData::Certificates } else { KeptData::Mail })
     }
 
@@ -323,7 +320,7 @@ impl Update {
         };
         UpdateOutcome {
             end,
-            why: self.why.clone(),
+            causes: self.causes.clone(),
             is_applied: self.applied.is_some(),
             kept: self.kept(),
             undo,
@@ -352,7 +349,7 @@ impl State {
             .values()
             .filter_map(Update::of_present_version)
             .filter(|update| update.undo.keeps_old_images);
-        let old = undoable.flat_map(|update| update.wish.changes.values()).map(|change| &change.old);
+        let old = undoable.flat_map(|update| update.options.changes.values()).map(|change| &change.old);
         let restores = self
             .restores
             .values()
@@ -394,7 +391,7 @@ impl State {
     pub fn blocked_by_update(&self, service: &ServiceName) -> Option<&'static str> {
         match self.updates.get(service)?.stage {
             UpdateStage::Stopping => Some("is stopped for its update"),
-            stage if stage.holds() => Some("waits while its data from before the update is put back"),
+            stage if stage.holds_service() => Some("waits while its data from before the update is put back"),
             _ => None,
         }
     }
@@ -444,7 +441,7 @@ impl State {
             UpdateRefusal::UnderWay { service }
         } else if self.restores.contains_key(name) || self.backup_check(name).is_some() {
             UpdateRefusal::RestoreOpen { service }
-        } else if self.is_to_change_volumes(name) || self.awaits_data(name) {
+        } else if self.has_pending_volume_change(name) || self.awaits_data(name) {
             UpdateRefusal::AwaitsData { service }
         } else if self.overrides.stopped_parts.contains_key(name) {
             UpdateRefusal::PartStopped { service }

@@ -58,8 +58,8 @@ pub struct UndoRecord {
     pub opened_in: Option<u64>,
     /// Whether a person has asked to go back, and so accepts that later writes are set aside.
     #[serde(skip_serializing_if = "is_default")]
-    #[deprecated = "is_asked=>is_requested"]
-    pub is_asked: bool,
+    #[serde(rename = "is_asked")]
+    pub is_requested: bool,
     /// Whether a restore of the backup is fetching its files.
     #[serde(skip_serializing_if = "is_default")]
     pub is_restoring: bool,

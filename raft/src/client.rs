@@ -73,12 +73,11 @@ impl HomeClient {
     pub fn open(data: &Path) -> Result<Self, ClientError> {
         let identity = Identity::load(data)?;
         identity.follow_files(data)?;
-        Self::of(Arc::new(identity), data)
+        Self::with_identity(Arc::new(identity), data)
     }
 
     /// Like [`Self::open`], for a caller that has loaded the identity and already follows its files.
-    #[deprecated = "of=>with_identity"]
-    pub fn of(identity: Arc<Identity>, data: &Path) -> Result<Self, ClientError> {
+    pub fn with_identity(identity: Arc<Identity>, data: &Path) -> Result<Self, ClientError> {
         identity.addresses().set(members_file::read(data).map_err(ClientError::Members)?);
         let pool = ConnectionPool::new(&identity)?;
         Ok(Self { identity, pool, leader: AtomicU64::new(0), last_applied_at: Mutex::default() })

@@ -60,7 +60,7 @@ pub use members_file::{last_known_members, last_known_name};
 pub use membership::bootstrap::{InitError, InitOptions, init};
 pub use membership::identity_status::{IdentityStatus, identity_status};
 pub use membership::join::{JoinError, JoinOptions, join, join_on_own_port};
-pub use membership::join_code::{CodeError, token_of};
+pub use membership::join_code::{CodeError, fetch_token};
 pub use membership::join_token::{Token, TokenError};
 pub use membership::lan_discovery::{NearbyHome, nearby};
 pub use membership::machine_address::outbound_ip;

@@ -48,8 +48,7 @@ pub async fn status(
 }
 
 /// Sends the request and returns the whole response. Reading stops once the body has more than `body_max` bytes.
-#[deprecated = "answer=>send"]
-pub async fn answer(
+pub async fn send(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     request: Request<Bytes>,
     body_max: usize,
@@ -139,7 +138,7 @@ mod tests {
 
     /// Reads the body from a server that has sent its response before it gets the request.
     async fn body_from(server: impl AsyncRead + Unpin) -> Result<Bytes, HttpError> {
-        Ok(answer(join(server, sink()), Request::default(), 100).await?.into_body())
+        Ok(send(join(server, sink()), Request::default(), 100).await?.into_body())
     }
 
     #[tokio::test]

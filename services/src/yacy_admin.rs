@@ -235,7 +235,7 @@ impl YacyAdmin {
 
         let exchange = async {
             let stream = TcpStream::connect(self.address).await?;
-            Ok(http_client::answer(stream, request, BODY_BYTES_MAX).await?)
+            Ok(http_client::send(stream, request, BODY_BYTES_MAX).await?)
         };
         tokio::time::timeout(REQUEST_TIMEOUT, exchange).await.map_err(|_| YacyError::Silent)?
     }

@@ -13,7 +13,7 @@ use thermidor_cli::TieOutcome;
 use thermidor_cli::apps::compose_project::engine_socket;
 use thermidor_cli::arguments::refused;
 use thermidor_cli::machines::listen_address::saved_address;
-use thermidor_cli::machines::waiting_daemon::{HOME_AGAIN, waiting_file};
+use thermidor_cli::machines::waiting_daemon::{HOME_POLL_INTERVAL, waiting_file};
 use thermidor_cli::process_commands::{ProcessCommand, RunArgs, VolumeArgs};
 use thermidor_fence::peer_tls::PeerTls;
 use thermidor_friends::tie_breaker::{LastClaim, claim_without_daemon};
@@ -91,7 +91,7 @@ fn wait_for_home(paths: &Paths) {
             systemd::notify("WATCHDOG=1");
             last_notified = Instant::now();
         }
-        std::thread::sleep(HOME_AGAIN);
+        std::thread::sleep(HOME_POLL_INTERVAL);
     }
 }
 
@@ -181,7 +181,7 @@ fn run_daemon(paths: &Paths, args: RunArgs) -> Result<(), CommandError> {
 /// Returns a client of the home, once the daemon has stored the members' addresses.
 async fn home_client(paths: &Paths, identity: &Arc<Identity>) -> Result<HomeClient, CommandError> {
     loop {
-        let client = HomeClient::of(identity.clone(), &paths.data).map_err(refused)?;
+        let client = HomeClient::with_identity(identity.clone(), &paths.data).map_err(refused)?;
         if !client.members().is_empty() {
             return Ok(client);
         }
@@ -332,7 +332,7 @@ fn volume(paths: &Paths, args: VolumeArgs) -> Result<(), CommandError> {
             replica_timeout: Duration::from_millis(identity.own.timing.replica_timeout_ms),
             lease: Duration::from_millis(identity.own.timing.lease_ms),
             pace: Pace::default(),
-            trim_every: TRIM_INTERVAL,
+            trim_interval: TRIM_INTERVAL,
         };
         volume_process::run(options).await.map_err(refused)
     })

@@ -211,7 +211,7 @@ fn await_heat(requests: &Receiver<PlugRequest>) -> Result<()> {
 }
 
 fn witness_reads_password(home: &Home) -> Result<bool> {
-    let state: thermidor_model::State = client::ask(&home.lab.radiator(WITNESS)?.paths()?, request::State)?;
+    let state: thermidor_model::State = client::call(&home.lab.radiator(WITNESS)?.paths()?, request::State)?;
     ensure!(state.spec().is_some(), "the witness has no declaration");
     Ok(serde_json::to_string(&state)?.contains(PLUG_PASSWORD))
 }

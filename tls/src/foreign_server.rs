@@ -67,8 +67,7 @@ impl Distrust {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RefusedCertificate {
     pub certificate: CertificateDer<'static>,
-    #[deprecated = "why=>reason"]
-    pub why: Distrust,
+    pub reason: Distrust,
 }
 
 impl RefusedCertificate {
@@ -166,7 +165,7 @@ impl ServerCertVerifier for CertificateCheck {
     ) -> Result<ServerCertVerified, Error> {
         let verdict = self.verify(leaf, chain, name, now);
         *self.refused.lock() =
-            verdict.err().map(|why| RefusedCertificate { certificate: leaf.clone().into_owned(), why });
+            verdict.err().map(|reason| RefusedCertificate { certificate: leaf.clone().into_owned(), reason });
 
         match verdict {
             Ok(()) => Ok(ServerCertVerified::assertion()),
@@ -258,7 +257,7 @@ mod tests {
             let mut sent = Vec::new();
             ends[0].write_tls(&mut sent).unwrap();
             ends[1].read_tls(&mut sent.as_slice()).unwrap();
-            ends[1].process_new_packets().map_err(|_| check.refused().map(|it| it.why))?;
+            ends[1].process_new_packets().map_err(|_| check.refused().map(|it| it.reason))?;
             ends.swap(0, 1);
         }
         Ok(())

@@ -32,8 +32,7 @@ pub(super) fn server_name(address: &str, pin: Pin) -> String {
 }
 
 /// The home behind a gateway that a server name asks for.
-#[deprecated = "home_asked_for=>requested_home"]
-pub fn home_asked_for(server_name: &str) -> Option<&str> {
+pub fn requested_home(server_name: &str) -> Option<&str> {
     server_name.rsplit_once('.')?.1.strip_suffix(BEHIND_GATEWAY_SUFFIX)
 }
 
@@ -82,7 +81,7 @@ mod tests {
 
     #[test]
     fn only_an_address_with_a_name_asks_for_a_home_behind_a_gateway() {
-        assert_eq!(home_asked_for(&server_name("porte.example:99/my-home", Pin::Anybody)), Some("my-home"));
-        assert_eq!(home_asked_for(&server_name("my-home", Pin::Anybody)), None);
+        assert_eq!(requested_home(&server_name("porte.example:99/my-home", Pin::Anybody)), Some("my-home"));
+        assert_eq!(requested_home(&server_name("my-home", Pin::Anybody)), None);
     }
 }

@@ -25,15 +25,13 @@ pub struct Welcome {
 
 /// The vault refuses the caller.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{why}")]
+#[error("{reason}")]
 pub struct Refused {
     /// The reason as text. It comes from the vault, so it may be shown and logged, and nothing else.
-    #[deprecated = "why=>reason"]
-    pub why: String,
+    pub reason: String,
     /// The claim of a later generation of the caller's home, if the vault has one. Its signature is still to be
     /// verified.
-    #[deprecated = "word=>claim"]
-    pub word: Option<SignedStatement>,
+    pub claim: Option<SignedStatement>,
 }
 
 /// A signed statement as it is sent and stored. The signature covers exactly this text.
@@ -89,7 +87,7 @@ pub(super) async fn read_greeting(io: &mut (impl AsyncRead + Unpin)) -> io::Resu
             // A vault without a claim closes the connection here.
             let claim = read_text(io).await.ok().and_then(|text| serde_json::from_slice(&text).ok());
             let reason = reason.chars().filter(|c| !c.is_control()).collect();
-            Err(Refused { why: reason, word: claim })
+            Err(Refused { reason, claim })
         }
     })
 }

@@ -32,7 +32,7 @@ mod server;
 mod tls;
 mod uplink;
 
-pub use address::home_asked_for;
+pub use address::requested_home;
 pub use address::{WithPort, are_private};
 pub use certificate::{OwnCertificate, OwnCertificateError};
 pub use client::dial_gateway;

@@ -46,8 +46,7 @@ impl Pacer {
 }
 
 /// Sleeps, unless the delay is zero.
-#[deprecated = "pause=>sleep_unless_zero"]
-pub async fn pause(delay: Duration) {
+pub async fn sleep_unless_zero(delay: Duration) {
     if !delay.is_zero() {
         tokio::time::sleep(delay).await;
     }

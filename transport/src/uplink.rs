@@ -1,6 +1,6 @@
 //! The limit on what this radiator sends to its friends.
 
-use crate::pacer::{Pacer, pause};
+use crate::pacer::{Pacer, sleep_unless_zero};
 use std::io;
 use std::sync::Arc;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
@@ -45,7 +45,7 @@ impl Throttle {
             && bytes.len() >= REQUEST_MAX
         {
             for chunk in bytes.chunks(CHUNK_BYTES) {
-                pause(self.pacer.delay(chunk.len(), Some(bytes_s))).await;
+                sleep_unless_zero(self.pacer.delay(chunk.len(), Some(bytes_s))).await;
                 to.write_all(chunk).await?;
                 to.flush().await?;
             }

@@ -5,7 +5,7 @@
 use crate::job::{JobError, VaultJob, complete_record};
 use crate::vault::challenge_store::ChallengeStore;
 use crate::vault::{BlobKind, BlobName, Finding, Folder, Head, Outcome, VaultClient};
-use thermidor_model::backup::{BackupRecord, DOUBTS_MAX};
+use thermidor_model::backup::{BackupRecord, DOUBTFUL_PACKS_MAX};
 use thermidor_model::name::UnixMs;
 
 impl VaultJob<'_> {
@@ -19,11 +19,11 @@ impl VaultJob<'_> {
     async fn send_challenges(&self, record: &mut BackupRecord, now: UnixMs) -> Result<(), JobError> {
         let Some(mark) = &record.head else { return Ok(()) };
         let folder = self.folder()?;
-        let store_error = |e| JobError::Stock(self.challenges.clone(), e);
+        let store_error = |e| JobError::ChallengeStore(self.challenges.clone(), e);
         let mut store = ChallengeStore::read(&self.challenges).map_err(store_error)?;
         let mut client = self.vault_client().await?;
 
-        let has_doubtful_packs = record.asked.as_ref().is_some_and(|asked| !asked.doubtful.is_empty());
+        let has_doubtful_packs = record.challenges.as_ref().is_some_and(|asked| !asked.doubtful.is_empty());
         if store.head() != mark.number || has_doubtful_packs {
             // Another radiator has signed a head since, and may have had packs deleted.
             let known = self.last_head(&mut client, &folder, record).await?;
@@ -53,11 +53,11 @@ impl VaultJob<'_> {
         }
         self.ignore_deleted(&folder, record, &mut wrong).await;
 
-        let asked = record.asked.get_or_insert_default();
+        let asked = record.challenges.get_or_insert_default();
         asked.ranges += kept + wrong.len() as u64;
         asked.kept += kept;
         for (name, _) in &wrong {
-            if asked.doubtful.len() < DOUBTS_MAX {
+            if asked.doubtful.len() < DOUBTFUL_PACKS_MAX {
                 asked.doubtful.insert(name.to_string());
             }
         }
@@ -109,11 +109,11 @@ impl VaultJob<'_> {
         record: &mut BackupRecord,
         head: &Head,
     ) -> Result<(), JobError> {
-        let Some(asked) = &mut record.asked else { return Ok(()) };
+        let Some(asked) = &mut record.challenges else { return Ok(()) };
         let packs = head.names(BlobKind::Data);
-        asked.doubtful.retain(|text| BlobName::read(text).is_some_and(|name| packs.contains(&name)));
+        asked.doubtful.retain(|text| BlobName::parse(text).is_some_and(|name| packs.contains(&name)));
 
-        while let Some(name) = asked.doubtful.first().and_then(|text| BlobName::read(text)) {
+        while let Some(name) = asked.doubtful.first().and_then(|text| BlobName::parse(text)) {
             let finding = match client.is_blob_intact(folder, BlobKind::Data, name).await {
                 Ok(true) => {
                     tracing::info!(vault = %self.vault, %name, "a doubtful pack is intact");

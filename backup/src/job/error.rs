@@ -13,11 +13,9 @@ pub enum JobError {
     Restic(#[from] ResticError),
     /// One of the job's own requests to the vault failed, as opposed to restic's.
     #[error(transparent)]
-    #[deprecated = "Visit=>VaultRequest"]
-    Visit(#[from] VaultClientError),
+    VaultRequest(#[from] VaultClientError),
     #[error("the connection to the friend's vault is closed")]
-    #[deprecated = "Shut=>Connect"]
-    Shut(#[source] std::io::Error),
+    Connect(#[source] std::io::Error),
     /// The vault does not show what was stored there. No more backups go there until a person has looked.
     #[error(
         "the vault has lost something: {}. Backups at other friends are not affected, but no more go to {vault}: ask \
@@ -26,13 +24,10 @@ pub enum JobError {
         join_findings(findings)
     )]
     Lost { vault: HomeName, subject: Subject, findings: Vec<Finding> },
-    #[error("the repository is damaged: {why}. `thermidor backup repair {subject} --at {vault}` repairs it")]
-    Damaged {
-        vault: HomeName,
-        subject: Subject,
-        #[deprecated = "why=>reason"]
-        why: String,
-    },
+    #[error(
+        "the repository is damaged: {reason}. `thermidor backup repair {subject} --at {vault}` repairs it"
+    )]
+    Damaged { vault: HomeName, subject: Subject, reason: String },
     /// The friend's vault has space, but this home's quota is used up.
     #[error(
         "{vault}'s vault has no room left for this home: of its quota of {} MiB, {} MiB are used, and the next upload \
@@ -76,15 +71,13 @@ pub enum JobError {
          unused. Ask its admin to make room, for example by a larger `size` of the vault's volume",
         room.free >> 20, room.quota.saturating_sub(room.used) >> 20, room.quota >> 20
     )]
-    #[deprecated = "DiskThere=>VaultDiskFull"]
-    DiskThere { vault: HomeName, room: Capacity },
+    VaultDiskFull { vault: HomeName, room: Capacity },
     /// The friend's disk takes no more files, although it may have many free bytes.
     #[error(
         "{vault}'s vault has no room left: its disk has no room for more files. Ask its admin to make room, for \
          example by a larger `size` of the vault's volume"
     )]
-    #[deprecated = "FilesThere=>VaultOutOfInodes"]
-    FilesThere { vault: HomeName },
+    VaultOutOfInodes { vault: HomeName },
     #[error("there is no room here for a test restore: {0}. Free some space on this radiator's disk")]
     NoRoom(crate::restore::NotEnoughSpace),
     #[error("can't derive a key from the recovery kit")]
@@ -93,8 +86,7 @@ pub enum JobError {
     Sign(#[from] SignatureError),
     /// The file with the retention challenges can't be read or written.
     #[error("can't read or write {0}: the vault is not asked for proofs")]
-    #[deprecated = "Stock=>ChallengeStore"]
-    Stock(PathBuf, #[source] std::io::Error),
+    ChallengeStore(PathBuf, #[source] std::io::Error),
     /// The service's name can't be a folder's name.
     #[error("a vault can't have a folder `{0}`: rename the service")]
     Folder(String),
@@ -134,8 +126,7 @@ fn join_findings(findings: &[Finding]) -> String {
 
 impl JobError {
     /// Whether deleting this home's old backups would help.
-    #[deprecated = "is_for_room=>is_out_of_room"]
-    pub(super) fn is_for_room(&self) -> bool {
+    pub(super) fn is_out_of_room(&self) -> bool {
         matches!(self, Self::QuotaUsed { .. } | Self::FileQuotaUsed { .. } | Self::PlaceFull { .. })
     }
 
@@ -151,20 +142,19 @@ impl JobError {
     }
 
     pub(super) fn place_fault(&self) -> Option<PlaceFault> {
-        matches!(self, Self::DiskThere { .. } | Self::FilesThere { .. }).then_some(PlaceFault::Full)
+        matches!(self, Self::VaultDiskFull { .. } | Self::VaultOutOfInodes { .. }).then_some(PlaceFault::Full)
     }
 
     /// Whether the failure ends by itself, or needs a person.
-    #[deprecated = "passes=>failure_ends"]
-    pub fn passes(&self) -> FailureEnds {
+    pub fn failure_ends(&self) -> FailureEnds {
         match self {
-            Self::Restic(error) => error.passes(),
-            Self::Visit(
+            Self::Restic(error) => error.failure_ends(),
+            Self::VaultRequest(
                 VaultClientError::Refused { .. }
                 | VaultClientError::Nonsense(_)
                 | VaultClientError::Broken(_),
             ) => FailureEnds::ByItself,
-            Self::Visit(VaultClientError::Silent(_)) | Self::Shut(_) => FailureEnds::ByItself,
+            Self::VaultRequest(VaultClientError::Silent(_)) | Self::Connect(_) => FailureEnds::ByItself,
             Self::InUse | Self::DeletionsWait(_) | Self::ClockUnconfirmed(_) => FailureEnds::ByItself,
             _ => FailureEnds::ByAPerson,
         }

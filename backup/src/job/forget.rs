@@ -48,7 +48,7 @@ impl VaultJob<'_> {
 
         let name_and_time = |snapshot: &Snapshot| {
             let made = u64::try_from(snapshot.time.as_millisecond()).unwrap_or_default();
-            Some((BlobName::read(snapshot.id.as_str())?, made))
+            Some((BlobName::parse(snapshot.id.as_str())?, made))
         };
         let is_complete = |name: &BlobName| head.as_ref().is_none_or(|head| head.snapshots().contains(name));
         let dated: Vec<_> = all.iter().filter_map(name_and_time).collect();
@@ -113,7 +113,7 @@ impl VaultJob<'_> {
     /// Returns the repository's content, or `None` if the vault has no such repository.
     pub(super) async fn listing_if_exists(&self) -> Result<Option<Listing>, JobError> {
         match self.listing_after_unlock().await {
-            Err(JobError::Visit(e)) if e.is_not_found() => Ok(None),
+            Err(JobError::VaultRequest(e)) if e.is_not_found() => Ok(None),
             listing => listing.map(Some),
         }
     }

@@ -51,8 +51,7 @@ const PLACE_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 pub struct VaultJob<'a> {
     pub restic: &'a Restic,
     /// The local address that leads to the vault.
-    #[deprecated = "at=>address"]
-    pub at: SocketAddr,
+    pub address: SocketAddr,
     pub kit: &'a Kit,
     pub home: HomeName,
     pub generation: u64,
@@ -116,7 +115,7 @@ impl VaultJob<'_> {
     pub fn repository(&self, as_of: Option<u64>) -> Result<Repository, JobError> {
         let folder = self.folder()?;
         let key: Secret = self.kit.password(&self.vault, &folder).map_err(|_| JobError::Kit)?;
-        Ok(Repository { at: self.at, home: self.home.clone(), folder, password: None, key, as_of })
+        Ok(Repository { at: self.address, home: self.home.clone(), folder, password: None, key, as_of })
     }
 
     pub(crate) fn folder(&self) -> Result<Folder, JobError> {
@@ -151,7 +150,7 @@ impl VaultJob<'_> {
         let mut result = self.make_and_prove(files, is_routine, &mut record, &now).await;
 
         // If the quota is used up, delete what has expired and try once more.
-        if result.as_ref().is_err_and(JobError::is_for_room) && record.made.is_some() {
+        if result.as_ref().is_err_and(JobError::is_out_of_room) && record.made.is_some() {
             is_routine = false;
             match self.make_room(keep, &mut record, &now).await {
                 Ok(true) => result = self.make_and_prove(files, is_routine, &mut record, &now).await,
@@ -260,15 +259,16 @@ impl VaultJob<'_> {
         match result {
             Err(
                 JobError::Restic(ResticError::NoRoom)
-                | JobError::Visit(VaultClientError::Refused {
-                    status: StatusCode::INSUFFICIENT_STORAGE, ..
+                | JobError::VaultRequest(VaultClientError::Refused {
+                    status: StatusCode::INSUFFICIENT_STORAGE,
+                    ..
                 }),
             ) if self.is_place => {
                 return Err(JobError::PlaceFull { vault, subject, old: OldBackups::Nothing });
             }
             Err(JobError::Restic(ResticError::NoRoom)) => {}
-            Err(JobError::Restic(ResticError::Damaged(why))) => {
-                return Err(JobError::Damaged { vault, subject, why });
+            Err(JobError::Restic(ResticError::Damaged(reason))) => {
+                return Err(JobError::Damaged { vault, subject, reason });
             }
             other => return other,
         }
@@ -292,8 +292,8 @@ impl VaultJob<'_> {
                 Err(JobError::QuotaUsed { vault, subject, quota: room.quota, used: room.used, old })
             }
             Some(ReachedLimit::FileQuota) => Err(JobError::FileQuotaUsed { vault, subject, old }),
-            Some(ReachedLimit::Disk) => Err(JobError::DiskThere { vault, room }),
-            Some(ReachedLimit::Files) => Err(JobError::FilesThere { vault }),
+            Some(ReachedLimit::Disk) => Err(JobError::VaultDiskFull { vault, room }),
+            Some(ReachedLimit::Files) => Err(JobError::VaultOutOfInodes { vault }),
             None => result,
         }
     }
@@ -464,7 +464,7 @@ impl VaultJob<'_> {
     }
 
     pub(crate) async fn vault_client(&self) -> Result<VaultClient, JobError> {
-        let stream = TcpStream::connect(self.at).await.map_err(JobError::Shut)?;
+        let stream = TcpStream::connect(self.address).await.map_err(JobError::Connect)?;
         let timeout = if self.is_place { PLACE_TIMEOUT } else { VAULT_TIMEOUT };
         Ok(VaultClient::handshake(stream, self.home.clone(), self.vault.clone(), timeout).await?)
     }
@@ -480,10 +480,10 @@ pub(crate) fn complete_record(
     record.failure = match result {
         Ok(()) => None,
         Err(error) => Some(BackupFailure {
-            quota_used: error.is_for_room(),
+            quota_used: error.is_out_of_room(),
             place_fault: error.place_fault(),
             names_command: error.names_command(),
-            ..BackupFailure::next(previous.failure.as_ref(), now, error.passes(), error.to_string())
+            ..BackupFailure::next(previous.failure.as_ref(), now, error.failure_ends(), error.to_string())
         }),
     };
     record

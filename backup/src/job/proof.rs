@@ -90,7 +90,7 @@ impl VaultJob<'_> {
 
         // A small sample must not end a failure that a larger one has found.
         let needs_person =
-            record.failure.as_ref().is_some_and(|failure| failure.passes == FailureEnds::ByAPerson);
+            record.failure.as_ref().is_some_and(|failure| failure.ends == FailureEnds::ByAPerson);
         if needs_person || (checks_all && !is_metered) {
             return self.check_all(record).await;
         }
@@ -146,7 +146,7 @@ impl VaultJob<'_> {
                 Ok(())
             }
             SampleResult::DamagedPack(name, error) => {
-                record.asked.get_or_insert_default().doubtful.insert(name.to_string());
+                record.challenges.get_or_insert_default().doubtful.insert(name.to_string());
                 Err(error)
             }
         }
@@ -171,7 +171,7 @@ impl VaultJob<'_> {
     ) -> Result<(), JobError> {
         // Damaged packs are searched only after the first failure, since the vault has to read everything for it.
         if matches!(checked, Err(ResticError::Damaged(_)))
-            && record.failure.as_ref().is_none_or(|failure| failure.passes == FailureEnds::ByItself)
+            && record.failure.as_ref().is_none_or(|failure| failure.ends == FailureEnds::ByItself)
             && let Err(e) = self.doubt_damaged_packs(record).await
         {
             tracing::warn!(subject = %self.subject, vault = %self.vault, "can't look for damaged packs: {e}");

@@ -102,7 +102,7 @@ impl VaultJob<'_> {
         let mut client = self.vault_client().await?;
         let known = match self.last_head(&mut client, &folder, record).await {
             Ok(_) => return Ok(()),
-            Err(JobError::Visit(VaultClientError::Forged(_))) => {
+            Err(JobError::VaultRequest(VaultClientError::Forged(_))) => {
                 self.last_head_signed_by(&mut client, &folder, record, &old_kit.signer()?.public()).await?
             }
             Err(e) => return Err(e),

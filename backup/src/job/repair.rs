@@ -8,7 +8,7 @@ use super::{FrozenFiles, JobError, Repaired, VaultJob, complete_record};
 use crate::restic::{FilesRead, Snapshot};
 use crate::vault::{BlobKind, BlobName, Head, Listing};
 use std::collections::BTreeSet;
-use thermidor_model::backup::{BackupRecord, DOUBTS_MAX};
+use thermidor_model::backup::{BackupRecord, DOUBTFUL_PACKS_MAX};
 use thermidor_model::name::UnixMs;
 
 impl VaultJob<'_> {
@@ -61,7 +61,7 @@ impl VaultJob<'_> {
 
         // No index names a damaged pack any more.
         self.update_challenge_store(|store| store.forget(&damaged));
-        if let Some(asked) = &mut record.asked {
+        if let Some(asked) = &mut record.challenges {
             asked.doubtful.clear();
         }
         self.make(files, FilesRead::All, record, now).await?;
@@ -87,7 +87,7 @@ impl VaultJob<'_> {
         let mut client = self.vault_client().await?;
         let folder = self.folder()?;
         let is_doubtful = |name: BlobName| {
-            record.asked.as_ref().is_some_and(|asked| asked.doubtful.contains(&name.to_string()))
+            record.challenges.as_ref().is_some_and(|asked| asked.doubtful.contains(&name.to_string()))
         };
 
         let mut damaged = Vec::new();
@@ -129,8 +129,8 @@ impl VaultJob<'_> {
         let packs: Vec<_> = client.listing(&folder).await?.names(BlobKind::Data).collect();
         for name in packs {
             if !client.verify_blob(&folder, BlobKind::Data, name).await? {
-                let doubtful = &mut record.asked.get_or_insert_default().doubtful;
-                if doubtful.len() < DOUBTS_MAX {
+                let doubtful = &mut record.challenges.get_or_insert_default().doubtful;
+                if doubtful.len() < DOUBTFUL_PACKS_MAX {
                     doubtful.insert(name.to_string());
                 }
             }

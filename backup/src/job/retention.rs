@@ -81,7 +81,7 @@ impl VaultJob<'_> {
             spare_kept(&mut to_delete, &all, &keep.kept, head.as_ref());
             if let Some(generation) = keep.all_before_generation {
                 let earlier = all.iter().filter(|snapshot| !snapshot.is_of_generation(generation));
-                for name in earlier.filter_map(|snapshot| BlobName::read(snapshot.id.as_str())) {
+                for name in earlier.filter_map(|snapshot| BlobName::parse(snapshot.id.as_str())) {
                     to_delete.remove(&name);
                 }
             }
@@ -116,7 +116,11 @@ impl VaultJob<'_> {
 
     /// Returns the vault's time. A place has no clock of its own: see [`RetentionPolicy::pause_max_ms`].
     async fn vault_clock(&self, now: UnixMs) -> Option<UnixMs> {
-        if self.is_place { Some(now) } else { VaultClient::clock_at(self.at, &self.home, &self.vault).await }
+        if self.is_place {
+            Some(now)
+        } else {
+            VaultClient::clock_at(self.address, &self.home, &self.vault).await
+        }
     }
 
     /// Returns the vault's time, if it confirms this radiator's. By a clock that is ahead, every backup looks old.
@@ -150,28 +154,28 @@ impl VaultJob<'_> {
         };
 
         for snapshot in all.iter().filter(|snapshot| snapshot.id != last.id) {
-            let Some(name) = BlobName::read(snapshot.id.as_str()) else { continue };
+            let Some(name) = BlobName::parse(snapshot.id.as_str()) else { continue };
             if snapshot.is_ahead(now) {
-                ignored.stay.insert(name);
+                ignored.keep.insert(name);
             } else if !signed.snapshots().contains(&name) {
                 let made = u64::try_from(snapshot.time.as_millisecond()).unwrap_or_default();
                 let is_over = snapshot.time < last.time && now.saturating_sub(made) >= days(keep.all_days);
-                let set = if is_over { &mut ignored.go } else { &mut ignored.stay };
+                let set = if is_over { &mut ignored.delete } else { &mut ignored.keep };
                 set.insert(name);
             } else if snapshot.time > last.time {
                 misdated.insert(name);
             }
         }
 
-        if !ignored.stay.is_empty() {
+        if !ignored.keep.is_empty() {
             let before = vault_time.saturating_sub(days(keep.daily_days)) / 1000;
             let old = self.vault_client().await?.snapshots_as_of(&self.folder()?, before).await?;
-            ignored.go.extend(ignored.stay.intersection(&old));
-            ignored.stay.retain(|name| !old.contains(name));
+            ignored.delete.extend(ignored.keep.intersection(&old));
+            ignored.keep.retain(|name| !old.contains(name));
         }
 
         // Misdated snapshots never expire by their arrival, since it may be the last snapshot whose time is wrong.
-        ignored.stay.extend(misdated);
+        ignored.keep.extend(misdated);
         Ok(ignored)
     }
 }
@@ -188,6 +192,6 @@ pub(super) fn spare_kept(
 }
 
 fn is_complete(snapshot: &Snapshot, signed: Option<&Head>) -> bool {
-    let name = BlobName::read(snapshot.id.as_str());
+    let name = BlobName::parse(snapshot.id.as_str());
     signed.is_none_or(|head| name.is_some_and(|name| head.snapshots().contains(&name)))
 }

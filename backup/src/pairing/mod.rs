@@ -179,11 +179,9 @@ pub struct Paired {
 #[derive(Debug)]
 pub enum PairingAction {
     /// Send this frame.
-    #[deprecated = "Say=>Send"]
-    Say(Vec<u8>),
+    Send(Vec<u8>),
     /// Record durably that the code is used, then call `code_recorded_as_used`.
-    #[deprecated = "Burn=>RecordCodeUsed"]
-    Burn,
+    RecordCodeUsed,
     Paired(Box<Paired>),
 }
 
@@ -243,7 +241,7 @@ impl Pairing {
             state: PairingStep::HelloSent { exchange: Box::new(exchange) },
             spent: false,
         };
-        (pairing, PairingAction::Say(frame(FrameKind::Hello, &[&[VERSION], &half])))
+        (pairing, PairingAction::Send(frame(FrameKind::Hello, &[&[VERSION], &half])))
     }
 
     /// Refuses a home for which `objection` has a reason, while that home is still connected.
@@ -274,7 +272,7 @@ impl Pairing {
                 }
                 // The proof is a guess, so the use of the code is recorded before the proof is checked.
                 self.state = PairingStep::RecordingUse { keys, proof: rest.to_vec() };
-                Ok(vec![PairingAction::Burn])
+                Ok(vec![PairingAction::RecordCodeUsed])
             }
             (PairingStep::HostIntroduced { keys }, FrameKind::Guest) => {
                 self.handle_guest_introduction(&keys, rest)
@@ -308,7 +306,7 @@ impl Pairing {
 
         let reply = frame(FrameKind::Host, &[&keys.proof(Side::Host)?, &self.sealed_introduction(&keys)?]);
         self.state = PairingStep::HostIntroduced { keys };
-        Ok(vec![PairingAction::Say(reply)])
+        Ok(vec![PairingAction::Send(reply)])
     }
 
     /// Returns the last frame to send after an error.
@@ -337,7 +335,7 @@ impl Pairing {
         let shared = exchange.finish(half).map_err(|_| PairingError::OutOfTurn)?;
 
         self.state = PairingStep::HalfSent { keys: PairingKeys::new(&shared), invitation };
-        Ok(vec![PairingAction::Say(frame(FrameKind::Half, &[&own]))])
+        Ok(vec![PairingAction::Send(frame(FrameKind::Half, &[&own]))])
     }
 
     fn handle_half(
@@ -352,7 +350,7 @@ impl Pairing {
         self.spent = true;
         let reply = frame(FrameKind::Proof, &[&keys.proof(self.side)?]);
         self.state = PairingStep::Proved { keys };
-        Ok(vec![PairingAction::Say(reply)])
+        Ok(vec![PairingAction::Send(reply)])
     }
 
     fn handle_host_introduction(
@@ -372,7 +370,7 @@ impl Pairing {
 
         let reply = frame(FrameKind::Guest, &[&self.sealed_introduction(&keys)?]);
         self.state = PairingStep::GuestIntroduced { keys, host };
-        Ok(vec![PairingAction::Say(reply)])
+        Ok(vec![PairingAction::Send(reply)])
     }
 
     fn handle_guest_introduction(
@@ -386,7 +384,7 @@ impl Pairing {
         let taken = keys.seal(self.side, b"taken ", TAKEN)?;
         let paired = Paired { friend, words: keys.words()? };
         Ok(vec![
-            PairingAction::Say(frame(FrameKind::Taken, &[&taken])),
+            PairingAction::Send(frame(FrameKind::Taken, &[&taken])),
             PairingAction::Paired(Box::new(paired)),
         ])
     }

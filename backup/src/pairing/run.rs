@@ -65,12 +65,12 @@ where
         let mut must_record_use = false;
         for action in std::mem::take(&mut actions) {
             match action {
-                PairingAction::Say(frame) => {
+                PairingAction::Send(frame) => {
                     let sent = timeout(frame_timeout, send_frame(&mut io, &frame)).await;
                     sent.map_err(|_| PairingError::Silent)?
                         .map_err(|_| PairingError::Cut { spent: pairing.is_code_used() })?;
                 }
-                PairingAction::Burn => must_record_use = true,
+                PairingAction::RecordCodeUsed => must_record_use = true,
                 PairingAction::Paired(paired) => return Ok(*paired),
             }
         }

@@ -48,7 +48,7 @@ impl<'a> Party<'a> {
 
     fn guest(code: &Code, spent: &'a Cell<u32>) -> (Self, Vec<u8>) {
         let (pairing, first) = Pairing::guest(code, bob());
-        let PairingAction::Say(first) = first else { panic!("{first:?}") };
+        let PairingAction::Send(first) = first else { panic!("{first:?}") };
         (Self { pairing, spent, paired: None }, first)
     }
 
@@ -58,9 +58,9 @@ impl<'a> Party<'a> {
         let mut sent = Vec::new();
         while let Some(action) = actions.pop_front() {
             match action {
-                PairingAction::Say(frame) => sent.push(frame),
+                PairingAction::Send(frame) => sent.push(frame),
                 PairingAction::Paired(paired) => self.paired = Some(*paired),
-                PairingAction::Burn => {
+                PairingAction::RecordCodeUsed => {
                     self.spent.set(self.spent.get() + 1);
                     actions.extend(self.pairing.code_recorded_as_used(self.spent.get() == 1)?);
                 }

@@ -2,7 +2,7 @@
 
 use super::error::PlaceError;
 use super::files::{ChunkStream, RepositoryFile, TOP};
-use super::folder_access::{CHUNK_BYTES, FolderAction, FolderAnswer, FolderRequest};
+use super::folder_access::{CHUNK_BYTES, FolderAction, FolderRequest, FolderResponse};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
@@ -13,7 +13,7 @@ use thermidor_model::NodeId;
 
 /// Brings a request to the radiator that has the folder.
 pub type FolderCarrier =
-    Arc<dyn Fn(FolderRequest) -> BoxFuture<'static, Result<FolderAnswer, PlaceError>> + Send + Sync>;
+    Arc<dyn Fn(FolderRequest) -> BoxFuture<'static, Result<FolderResponse, PlaceError>> + Send + Sync>;
 
 #[derive(Clone)]
 pub struct FolderStore {
@@ -37,7 +37,7 @@ impl FolderStore {
         Self::through(None, Arc::new(move |request| request.carry_out_in(top.clone()).boxed()))
     }
 
-    pub(super) async fn perform(&self, action: FolderAction) -> Result<FolderAnswer, PlaceError> {
+    pub(super) async fn perform(&self, action: FolderAction) -> Result<FolderResponse, PlaceError> {
         self.send(action, Bytes::new()).await
     }
 
@@ -45,7 +45,7 @@ impl FolderStore {
         &self,
         action: FolderAction,
         content: Bytes,
-    ) -> Result<FolderAnswer, PlaceError> {
+    ) -> Result<FolderResponse, PlaceError> {
         (self.carrier)(FolderRequest { claim: self.claim.clone(), action, content }).await
     }
 

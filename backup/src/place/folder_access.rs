@@ -71,8 +71,7 @@ pub(super) enum FolderAction {
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
-#[deprecated = "FolderAnswer=>FolderResponse"]
-pub struct FolderAnswer {
+pub struct FolderResponse {
     pub(super) listed: NamesAndSizes,
     pub(super) size: u64,
     /// The bytes that were read.
@@ -85,11 +84,11 @@ impl FolderRequest {
     pub const TIMEOUT: Duration = Duration::from_secs(110);
 
     /// Carries the request out on this machine, at the place with that address.
-    pub async fn carry_out(self, address: &str) -> Result<FolderAnswer, PlaceError> {
+    pub async fn carry_out(self, address: &str) -> Result<FolderResponse, PlaceError> {
         self.carry_out_in(Path::new(address).join(TOP)).await
     }
 
-    pub(super) async fn carry_out_in(self, top: PathBuf) -> Result<FolderAnswer, PlaceError> {
+    pub(super) async fn carry_out_in(self, top: PathBuf) -> Result<FolderResponse, PlaceError> {
         let threads =
             THREADS.lock().entry(top.clone()).or_insert_with(|| Semaphore::new(THREADS_MAX).into()).clone();
 
@@ -106,20 +105,20 @@ impl FolderRequest {
         .await
     }
 
-    fn run(self, path: &Path) -> Result<FolderAnswer, PlaceError> {
+    fn run(self, path: &Path) -> Result<FolderResponse, PlaceError> {
         let not_mounted = || PlaceError::NotMounted(path.parent().unwrap_or(path).display().to_string());
         let top = if_exists(OpenFolder::open(path).map_err(Into::into))?.ok_or_else(not_mounted)?;
         if let Some(claim) = &self.claim {
             if_exists(top.hold(claim.path()).map_err(Into::into))?.ok_or_else(not_mounted)?;
         }
 
-        let mut response = FolderAnswer::default();
+        let mut response = FolderResponse::default();
         let folder = |path: String| top.folder(path)?.ok_or(PlaceError::NotFound);
         match self.action {
             FolderAction::List { repository, kind } => {
                 response.listed = list(&folder(format!("{repository}/{}", kind.as_str()))?, kind)?;
             }
-            FolderAction::Size(file) => response.size = top.hold(file.path())?.about.len(),
+            FolderAction::Size(file) => response.size = top.hold(file.path())?.metadata.len(),
             FolderAction::Read { file, offset, length } => {
                 let mut chunk = vec![0; length.min(CHUNK_BYTES) as usize];
                 match top.file(file.path(), false)?.read_exact_at(&mut chunk, offset) {
@@ -183,10 +182,10 @@ fn list(folder: &OpenFolder, kind: BlobKind) -> io::Result<NamesAndSizes> {
 fn blobs_in(folder: &OpenFolder, prefix: &str) -> io::Result<NamesAndSizes> {
     let mut listed = Vec::new();
     for name in folder.names()? {
-        if let Some(blob) = name.to_str().filter(|name| name.starts_with(prefix)).and_then(BlobName::read) {
+        if let Some(blob) = name.to_str().filter(|name| name.starts_with(prefix)).and_then(BlobName::parse) {
             listed.extend(
                 folder
-                    .about(&name)?
+                    .metadata(&name)?
                     .filter(|metadata| metadata.is_file())
                     .map(|metadata| (blob, metadata.len())),
             );

@@ -62,7 +62,7 @@ impl HttpClient {
 
     /// Sends a request, and returns the response whatever its status.
     pub async fn send(&self, request: RequestBuilder) -> Result<Response, PlaceError> {
-        request.send().await.map_err(|error| match self.check.refused().map(|refused| refused.why) {
+        request.send().await.map_err(|error| match self.check.refused().map(|refused| refused.reason) {
             Some(Distrust::NotPinned) => PlaceError::OtherCertificate,
             Some(reason) => PlaceError::UntrustedCertificate(reason.to_string()),
             None => connection_error(error),

@@ -21,7 +21,7 @@ pub use claims::{OwnPlace, Writer, vault_copy_link};
 pub use error::PlaceError;
 pub use files::TOP;
 pub use folder::{FolderCarrier, FolderStore};
-pub use folder_access::{FolderAnswer, FolderRequest};
+pub use folder_access::{FolderRequest, FolderResponse};
 pub use http::untrusted_certificate;
 pub use new_folder::prepare_folder;
 pub use server::PlaceServer;

@@ -53,7 +53,7 @@ impl RestServer {
         Ok(entries
             .iter()
             .flatten()
-            .filter_map(|entry| Some((BlobName::read(&entry.name)?, entry.size)))
+            .filter_map(|entry| Some((BlobName::parse(&entry.name)?, entry.size)))
             .collect())
     }
 

@@ -5,10 +5,12 @@ use super::error::{PlaceError, if_exists};
 use super::files::{ChunkStream, RepositoryFile};
 use super::http;
 use super::store::Store;
-use crate::vault::download::{ByteRange, V2, wanted};
+use crate::vault::download::{ByteRange, V2, requested_range};
 use crate::vault::request_path::{self, Endpoint, RequestPath, Resource, View};
 use crate::vault::verification::{VerifyReply, VerifyRequest};
-use crate::vault::{Answer, BlobKind, BlobName, Capacity, Folder, Question, StatementBody, StatementError};
+use crate::vault::{
+    BlobKind, BlobName, Capacity, ChallengeRequest, ChallengeResponse, Folder, StatementBody, StatementError,
+};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use http_body_util::combinators::UnsyncBoxBody;
@@ -82,8 +84,7 @@ impl PlaceServer {
         })
     }
 
-    #[deprecated = "at=>address"]
-    pub fn at(&self) -> SocketAddr {
+    pub fn address(&self) -> SocketAddr {
         self.at
     }
 
@@ -180,7 +181,7 @@ impl PlaceSession {
         let body = Arc::new(Mutex::new(body));
         let chunks = remaining_body(&body, self.throttle.clone());
 
-        let result = match request_path::read(parts.uri.path()) {
+        let result = match request_path::parse(parts.uri.path()) {
             Some(RequestPath::Restic(folder, View::Live, resource)) if folder != Folder::ROOT => {
                 self.handle_restic(folder.as_str(), resource, &parts, (size, chunks)).await
             }
@@ -287,7 +288,7 @@ impl PlaceSession {
     /// Sends a file, the requested range of it, or only its length.
     async fn send(self: &Arc<Self>, file: &RepositoryFile, parts: &Parts) -> Result<PlaceReply, PlaceError> {
         let size = self.place.store.size(file).await?;
-        let (status, range) = match wanted(&parts.headers, size) {
+        let (status, range) = match requested_range(&parts.headers, size) {
             _ if parts.method == Method::HEAD => {
                 return Ok(streamed_reply(StatusCode::OK, size, stream::empty().boxed()));
             }
@@ -334,11 +335,11 @@ impl PlaceSession {
                 })
             }
             (Endpoint::Challenge, &Method::POST) => {
-                let Question { kind, name, offset, length, nonce } = parse_json(&body)?;
+                let ChallengeRequest { kind, name, offset, length, nonce } = parse_json(&body)?;
                 let file = RepositoryFile::blob(repository, kind, name);
                 let end = place.store.size(&file).await?.min(offset.saturating_add(length));
                 let range = http::whole(place.store.read(&file, offset..end).await?).await?;
-                json(&Answer { hash: *blake3::keyed_hash(&nonce, &range).as_bytes() })
+                json(&ChallengeResponse { hash: *blake3::keyed_hash(&nonce, &range).as_bytes() })
             }
             (Endpoint::Verify, &Method::POST) => {
                 let VerifyRequest { kind, name } = parse_json(&body)?;
@@ -360,7 +361,7 @@ impl PlaceSession {
         while let Some(chunk) = chunks.try_next().await? {
             hash.update(&chunk);
         }
-        Ok(BlobName::digest(hash.finish()))
+        Ok(BlobName::from_digest(hash.finish()))
     }
 
     async fn accept_statement(&self, body: Vec<u8>) -> Result<PlaceReply, PlaceError> {

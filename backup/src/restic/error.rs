@@ -69,8 +69,7 @@ pub enum ResticError {
 
 impl ResticError {
     /// Whether the failure ends by itself, or needs a person.
-    #[deprecated = "passes=>failure_ends"]
-    pub fn passes(&self) -> FailureEnds {
+    pub fn failure_ends(&self) -> FailureEnds {
         use ResticError::*;
         match self {
             Unreachable(_) | NotNow | Locked(_) | Stuck(_) | TooLong(_) | Killed(_) | Failed(_) => {

@@ -47,7 +47,7 @@ impl Restic {
         self.trim().await?;
         let _in_use = self.cache.read().await;
         let settings = &self.settings;
-        let timeouts = self.patience_with(repository);
+        let timeouts = self.timeouts_for(repository);
         let arguments = ["key", "add", "--new-password-file=/dev/stdin"].map(OsString::from).to_vec();
         let command = ResticCommand { settings, arguments, dir: None, timeouts, input: Some(password) };
         process::run(command, repository, |_| LineUse::Kept).await?.into_output(repository).map(drop)

@@ -71,8 +71,7 @@ pub struct ResticSettings {
     /// Size beyond which the caches of repositories that are no longer used are deleted, in bytes.
     pub cache_max: u64,
     /// The timeouts after which a run is stopped.
-    #[deprecated = "patience=>timeouts"]
-    pub patience: ResticTimeouts,
+    pub timeouts: ResticTimeouts,
     pub priority: ResticPriority,
 }
 
@@ -84,7 +83,7 @@ impl ResticSettings {
             program,
             cache,
             cache_max: 1 << 30,
-            patience: ResticTimeouts::default(),
+            timeouts: ResticTimeouts::default(),
             priority: ResticPriority::Low,
         }
     }
@@ -182,7 +181,7 @@ impl Restic {
             return Ok(None);
         }
         let dir = dir.to_owned();
-        tokio::task::spawn_blocking(move || source_files::link_that_is_no_text(&dir)).await?
+        tokio::task::spawn_blocking(move || source_files::find_non_utf8_link(&dir)).await?
     }
 
     pub async fn init(&self, repository: &Repository) -> Result<(), ResticError> {
@@ -246,7 +245,7 @@ impl Restic {
             (Some(0 | EXIT_INCOMPLETE), Some(made)) => Err(ResticError::Incomplete {
                 snapshot: made.snapshot.to_string(),
                 count: unread.max(1),
-                first: first_unread.unwrap_or_else(|| error::main_error_line(&ended.words, repository)),
+                first: first_unread.unwrap_or_else(|| error::main_error_line(&ended.error_lines, repository)),
             }),
             (Some(0), None) => Err(ResticError::Unreadable("it reported no snapshot".into())),
             _ => Err(ended.error(repository)),
@@ -307,7 +306,7 @@ impl Restic {
     /// Returns a reader that has no index yet.
     async fn reader(&self, repository: &Repository, cache: &Path) -> Result<Reader, ResticError> {
         let key = Secret::new(self.output(repository, &["cat", "masterkey", NO_LOCK]).await?);
-        Reader::new(repository, key.expose(), cache, self.patience_with(repository))
+        Reader::new(repository, key.expose(), cache, self.timeouts_for(repository))
     }
 
     /// Restores a snapshot, with owners and permissions as far as this process may set them.
@@ -353,7 +352,7 @@ impl Restic {
     ) -> Result<ProcessResult, ResticError> {
         self.trim().await?;
         let _in_use = self.cache.read().await;
-        let timeouts = self.patience_with(repository);
+        let timeouts = self.timeouts_for(repository);
 
         if repository.folder.is_spread() {
             arguments.push(
@@ -370,9 +369,8 @@ impl Restic {
 
     /// Returns the timeouts for a repository. The server of a spread backup is silent while whole packs travel, and
     /// watches each friend's line itself.
-    #[deprecated = "patience_with=>timeouts_for"]
-    fn patience_with(&self, repository: &Repository) -> ResticTimeouts {
-        let timeouts = self.settings.patience;
+    fn timeouts_for(&self, repository: &Repository) -> ResticTimeouts {
+        let timeouts = self.settings.timeouts;
         let factor = if repository.folder.is_spread() { SPREAD_TIMEOUT_FACTOR } else { 1 };
         ResticTimeouts { silence: timeouts.silence * factor, ..timeouts }
     }

@@ -64,8 +64,7 @@ pub(super) struct ProcessResult {
     /// The kept lines of standard output.
     pub out: String,
     /// The kept lines of standard error, as far as there is space for them.
-    #[deprecated = "words=>error_lines"]
-    pub words: Vec<String>,
+    pub error_lines: Vec<String>,
 }
 
 /// Kills the process group when dropped, unless the group has ended.
@@ -141,7 +140,7 @@ pub(super) async fn run(
                         let error = match detector.check(started.elapsed(), counters) {
                             Verdict::Alive => continue,
                             Verdict::Stuck => ResticError::Stuck(invocation.timeouts.silence),
-                            Verdict::TooLong => ResticError::TooLong(invocation.timeouts.longest),
+                            Verdict::TooLong => ResticError::TooLong(invocation.timeouts.computing),
                             Verdict::Troubled => {
                                 ResticError::Unreachable(error::main_error_line(last_retry.as_slice(), repository))
                             }
@@ -183,7 +182,7 @@ pub(super) async fn run(
     }
 
     let status = status.ok_or_else(|| io_error(std::io::Error::other("no exit status")))?;
-    Ok(ProcessResult { status, out: kept, words: error_lines.all() })
+    Ok(ProcessResult { status, out: kept, error_lines: error_lines.all() })
 }
 
 impl ProcessResult {
@@ -197,10 +196,11 @@ impl ProcessResult {
         if let Some(signal) = self.status.signal() {
             return ResticError::Killed(signal);
         }
-        if self.status.code() == Some(127) || self.words.iter().any(|w| w.contains("failed to execute")) {
+        if self.status.code() == Some(127) || self.error_lines.iter().any(|w| w.contains("failed to execute"))
+        {
             return ResticError::NotInstalled;
         }
-        error::from_output(&self.words, repository)
+        error::from_output(&self.error_lines, repository)
     }
 }
 

@@ -176,7 +176,7 @@ async fn handle(
         return Ok(plain_response(StatusCode::UNAUTHORIZED, Bytes::new()));
     }
 
-    let resource = match request_path::read(request.uri().path()) {
+    let resource = match request_path::parse(request.uri().path()) {
         Some(RequestPath::Restic(_, View::Live, resource)) => resource,
         _ => return Ok(plain_response(StatusCode::NOT_FOUND, Bytes::new())),
     };
@@ -339,7 +339,7 @@ async fn list(
 
     let mut all: Vec<serde_json::Value> = serde_json::from_slice(&body)?;
     all.retain(|entry| {
-        let name = entry.as_str().or_else(|| entry.get("name")?.as_str()).and_then(BlobName::read);
+        let name = entry.as_str().or_else(|| entry.get("name")?.as_str()).and_then(BlobName::parse);
         name.is_none_or(|name| !state.is_deleted((kind, name)))
     });
 

@@ -92,11 +92,9 @@ const UNUSED_MAX: &str = "10%";
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct IgnoredSnapshots {
     /// Snapshots to delete in any case, for example incomplete ones that a complete one has followed.
-    #[deprecated = "go=>delete"]
-    pub go: BTreeSet<BlobName>,
+    pub delete: BTreeSet<BlobName>,
     /// Snapshots to keep without replacing any other, for example because their time is wrong.
-    #[deprecated = "stay=>keep"]
-    pub stay: BTreeSet<BlobName>,
+    pub keep: BTreeSet<BlobName>,
 }
 
 /// What can be deleted. It has to be signed and announced, and is valid until another snapshot is made.
@@ -163,10 +161,11 @@ impl Restic {
             self.forget_dry_run(repository, keep, now).await?
         } else {
             let hidden =
-                ResticProxy::hiding_snapshots(repository, ignored.go.union(&ignored.stay).copied()).await?;
+                ResticProxy::hiding_snapshots(repository, ignored.delete.union(&ignored.keep).copied())
+                    .await?;
             self.forget_dry_run(&hidden.repository, keep, now).await?
         };
-        expired.iter().map(name_of).chain(ignored.go.iter().copied().map(Ok)).collect()
+        expired.iter().map(name_of).chain(ignored.delete.iter().copied().map(Ok)).collect()
     }
 
     /// Computes what can be deleted with these snapshots, or without any, by letting restic prune the repository
@@ -222,7 +221,7 @@ pub fn kept_snapshots<'a>(
 }
 
 pub(super) fn name_of(snapshot: &Snapshot) -> Result<BlobName, ResticError> {
-    BlobName::read(snapshot.id.as_str())
+    BlobName::parse(snapshot.id.as_str())
         .ok_or_else(|| ResticError::Unreadable(format!("snapshot {}", snapshot.id)))
 }
 

@@ -62,8 +62,7 @@ pub(super) fn reports_vanished_file(line: &str, dir: &Path) -> bool {
 }
 
 /// The path below `dir` of a symbolic link whose target is not UTF-8.
-#[deprecated = "link_that_is_no_text=>find_non_utf8_link"]
-pub(super) fn link_that_is_no_text(dir: &Path) -> io::Result<Option<PathBuf>> {
+pub(super) fn find_non_utf8_link(dir: &Path) -> io::Result<Option<PathBuf>> {
     let mut pending = vec![PathBuf::new()];
     while let Some(folder) = pending.pop() {
         for entry in std::fs::read_dir(dir.join(&folder))? {

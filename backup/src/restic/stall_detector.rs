@@ -9,18 +9,16 @@ pub struct ResticTimeouts {
     /// How long a process may go without any progress.
     pub silence: Duration,
     /// How long a process may repeat errors with nothing done in between.
-    #[deprecated = "trouble=>retrying"]
-    pub trouble: Duration,
+    pub retrying: Duration,
     /// How long processor time may be the only sign of progress.
-    #[deprecated = "longest=>computing"]
-    pub longest: Duration,
+    pub computing: Duration,
 }
 
 impl Default for ResticTimeouts {
     /// Ten minutes without progress, five with repeated errors, a day of mere computing.
     fn default() -> Self {
         let minutes = |m: u64| Duration::from_secs(m * 60);
-        Self { silence: minutes(10), trouble: minutes(5), longest: minutes(24 * 60) }
+        Self { silence: minutes(10), retrying: minutes(5), computing: minutes(24 * 60) }
     }
 }
 
@@ -110,7 +108,7 @@ impl StallDetector {
             self.advanced_bytes = counters.bytes;
         }
 
-        if now.saturating_sub(self.advanced_at) >= self.timeouts.longest {
+        if now.saturating_sub(self.advanced_at) >= self.timeouts.computing {
             return Verdict::TooLong;
         }
 
@@ -118,7 +116,7 @@ impl StallDetector {
         if let Some((since, last)) = self.retries
             && now.saturating_sub(last) < RETRY_GAP_MAX
         {
-            let too_long = now.saturating_sub(since) >= self.timeouts.trouble;
+            let too_long = now.saturating_sub(since) >= self.timeouts.retrying;
             return if too_long { Verdict::Troubled } else { Verdict::Alive };
         }
 
@@ -134,7 +132,7 @@ mod tests {
     const S: fn(u64) -> Duration = Duration::from_secs;
 
     fn detector() -> StallDetector {
-        StallDetector::new(ResticTimeouts { silence: S(600), trouble: S(300), longest: S(86_400) })
+        StallDetector::new(ResticTimeouts { silence: S(600), retrying: S(300), computing: S(86_400) })
     }
 
     fn counters(bytes: u64, cpu_ms: u64) -> ProcessCounters {

@@ -1,7 +1,7 @@
 //! What a damaged repository could not deliver, and what becomes of the files that lack it.
 
 use crate::restic::ResticError;
-use crate::volume_files::open_folder::{OpenFolder, replaced};
+use crate::volume_files::open_folder::{OpenFolder, replaced_error};
 use crate::volume_files::volume_root::remove;
 use rustix::fs::{CWD, RenameFlags};
 use rustix::io::Errno;
@@ -68,8 +68,8 @@ impl DamagedFiles {
         }
 
         let held = above.hold(name)?;
-        if !held.about.is_file() {
-            return Err(replaced());
+        if !held.metadata.is_file() {
+            return Err(replaced_error());
         }
         std::fs::set_permissions(held.path(), Permissions::from_mode(0o000))?;
 

@@ -102,7 +102,7 @@ impl<'a> ExcludedSearch<'a> {
         let mut to = self.in_use.existing_folder("")?;
         for name in folder {
             from = from.existing_folder(name)?;
-            if to.about(name)?.is_none() {
+            if to.metadata(name)?.is_none() {
                 std::fs::create_dir(to.entry(name))?;
                 copy_owner(&from.entry(""), &to.existing_folder(name)?.entry(""))?;
             }

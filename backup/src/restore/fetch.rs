@@ -296,7 +296,7 @@ impl<'a> Fetch<'a> {
         let is_own = |about: &std::fs::Metadata| {
             about.is_file() && (about.nlink() == 1 || (is_linked && self.reused.insert(about.ino())))
         };
-        let is_new = above.about(name)?.filter(is_own).is_none();
+        let is_new = above.metadata(name)?.filter(is_own).is_none();
 
         let file = if is_new {
             remove(&above.entry(name))?;

@@ -43,7 +43,7 @@ pub fn free_for_restore(root: &Path, name: &str) -> io::Result<DiskSpace> {
 /// Adds the inodes and blocks below a folder; `linked` has the inodes with several names that were counted.
 fn add_used(folder: &OpenFolder, used: &mut ContentSize, linked: &mut HashSet<u64>) -> io::Result<()> {
     for name in folder.names()? {
-        let Some(metadata) = folder.about(&name)? else { continue };
+        let Some(metadata) = folder.metadata(&name)? else { continue };
         if metadata.is_dir() || metadata.nlink() == 1 || linked.insert(metadata.ino()) {
             used.files += 1;
             used.bytes += metadata.blocks() * 512;

@@ -93,7 +93,7 @@ pub(super) fn subscribe_missing(from: &OpenFolder, into: &OpenFolder) -> io::Res
         if let Some(folder) = name.as_bytes().strip_prefix(b".")
             && !folder.iter().any(u8::is_ascii_control)
             && from.folder(&name)?.is_some()
-            && into.about(&name)?.is_none()
+            && into.metadata(&name)?.is_none()
         {
             missing.push(folder.to_vec());
         }
@@ -131,7 +131,7 @@ fn add_line(text: &mut Vec<u8>, line: &[u8]) {
 /// Reads a list, which is empty if there is no regular file of this name.
 fn read(folder: &OpenFolder, list: &str) -> io::Result<Vec<u8>> {
     let mut text = Vec::new();
-    if folder.about(list)?.is_some_and(|about| about.is_file()) {
+    if folder.metadata(list)?.is_some_and(|about| about.is_file()) {
         folder.file(list, false)?.take(LIST_MAX + 1).read_to_end(&mut text)?;
     }
     if text.len() as u64 > LIST_MAX {
@@ -166,7 +166,7 @@ fn replace(folder: &OpenFolder, list: &str, text: &[u8]) -> io::Result<()> {
     let file = create(folder, &temporary, text)?;
 
     // Dovecot reads the keywords again only if the file's time is another second.
-    if let Some(about) = folder.about(list)?
+    if let Some(about) = folder.metadata(list)?
         && let Some(later) = about.modified()?.checked_add(Duration::from_secs(1))
     {
         file.set_modified(SystemTime::now().max(later))?;
@@ -184,7 +184,7 @@ fn take_lock(folder: &OpenFolder, lock: &str) -> io::Result<()> {
             created => return created.map(drop),
         }
 
-        if let Some(about) = folder.about(lock)?
+        if let Some(about) = folder.metadata(lock)?
             && about.modified()?.elapsed().unwrap_or_else(|ahead| ahead.duration()) > LOCK_STALE_AGE
         {
             remove(&folder.entry(lock))?;

@@ -117,7 +117,7 @@ fn prepare_account(
             None => None,
         };
         let goes_on = match present {
-            Some(present) if is_merged => present.about("cur")?.is_some(),
+            Some(present) if is_merged => present.metadata("cur")?.is_some(),
             Some(present) => continue_lists(&present, &folder, &messages)?,
             None => false,
         };
@@ -163,12 +163,12 @@ fn continue_lists(present: &OpenFolder, folder: &OpenFolder, messages: &OpenFold
 }
 
 fn has_lists(folder: &OpenFolder) -> io::Result<bool> {
-    Ok(folder.about(UID_LIST)?.is_some() && !names_with_prefix(folder, INDEX)?.is_empty())
+    Ok(folder.metadata(UID_LIST)?.is_some() && !names_with_prefix(folder, INDEX)?.is_empty())
 }
 
 fn copy_lists(from: &OpenFolder, to: &OpenFolder) -> io::Result<()> {
     for name in LISTS {
-        if from.about(name)?.is_some() {
+        if from.metadata(name)?.is_some() {
             io::copy(&mut from.file(name, false)?, &mut create(to, name, b"")?)?;
         }
     }
@@ -208,7 +208,7 @@ fn arrival(name: &str) -> [Option<u64>; 2] {
 fn keep_further_keywords(folder: &OpenFolder) -> io::Result<()> {
     let keywords = read_small(folder, KEYWORDS)?.iter().filter(|byte| **byte == b'\n').count();
     // If lists are kept already, this is a repetition, and the lists here are not the folder's own.
-    if keywords < LETTERS || !has_lists(folder)? || folder.about(FORMER_LISTS)?.is_some() {
+    if keywords < LETTERS || !has_lists(folder)? || folder.metadata(FORMER_LISTS)?.is_some() {
         return Ok(());
     }
 
@@ -244,7 +244,7 @@ fn set_counter(mailbox: &OpenFolder, value: u32) -> io::Result<()> {
 
 /// When an account's inbox last changed, in seconds since the Unix epoch.
 fn changed_s(mailbox: &OpenFolder) -> io::Result<u64> {
-    let inbox = [mailbox.about("new")?, mailbox.about("cur")?];
+    let inbox = [mailbox.metadata("new")?, mailbox.metadata("cur")?];
     Ok(inbox.iter().flatten().filter_map(|about| u64::try_from(about.mtime()).ok()).max().unwrap_or(0))
 }
 
@@ -262,7 +262,7 @@ fn remove_all(folder: &OpenFolder, names: &[OsString]) -> io::Result<()> {
 /// The beginning of a file; nothing if there is no regular file of this name.
 fn read_small(folder: &OpenFolder, name: &str) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    if folder.about(name)?.is_some_and(|about| about.is_file()) {
+    if folder.metadata(name)?.is_some_and(|about| about.is_file()) {
         folder.file(name, false)?.take(READ_MAX).read_to_end(&mut bytes)?;
     }
     Ok(bytes)

@@ -17,7 +17,7 @@ pub(super) type MessageIds = HashSet<Vec<u8>>;
 
 pub(super) fn is_maildir(folder: &OpenFolder) -> io::Result<bool> {
     for part in PARTS {
-        if !folder.about(part)?.is_some_and(|about| about.is_dir()) {
+        if !folder.metadata(part)?.is_some_and(|about| about.is_dir()) {
             return Ok(false);
         }
     }

@@ -27,8 +27,7 @@ pub struct MergeResult {
     /// How many of the added files are messages.
     pub messages: u64,
     /// How many files existed already.
-    #[deprecated = "there=>existing"]
-    pub there: u64,
+    pub existing: u64,
     /// How many files existed with other content. The restored ones were stored beside them.
     pub beside: u64,
     /// Databases that were not touched, by their paths from the merged folder.
@@ -40,7 +39,7 @@ impl std::ops::AddAssign for MergeResult {
         self.left_alone.extend(other.left_alone);
         self.added += other.added;
         self.messages += other.messages;
-        self.there += other.there;
+        self.existing += other.existing;
         self.beside += other.beside;
     }
 }
@@ -103,7 +102,7 @@ fn merge_folder(
         }
 
         current_path.push(name);
-        if into.about(name)?.is_none() {
+        if into.metadata(name)?.is_none() {
             result.added += count_files(new)?;
             if let Some(folder) = &folder {
                 result.messages += count_messages(folder)?;
@@ -113,7 +112,7 @@ fn merge_folder(
         } else if let Some((folder, present)) = folder.zip(into.folder(name)?) {
             merge_folder(&folder, &present, label, current_path, result)?;
         } else if (is_maildir && name == SUBSCRIPTIONS) || is_same(new, old)? {
-            result.there += 1;
+            result.existing += 1;
         } else {
             changed |= put_beside(new, into, label, result)?;
         }
@@ -149,13 +148,13 @@ fn add_database(database: &Database, from: &OpenFolder, into: &OpenFolder) -> io
             into.as_file().sync_all()?;
         }
 
-        let inode = from.hold(name)?.about.ino();
+        let inode = from.hold(name)?.metadata.ino();
         match renameat_with(from.as_file(), name, into.as_file(), name, RenameFlags::NOREPLACE) {
             Ok(()) => moved.push((name, inode)),
             Err(Errno::EXIST) => {
                 // Take back the logs that were moved, unless the service has replaced them.
                 for (name, inode) in moved {
-                    if into.about(name)?.is_some_and(|about| about.ino() == inode) {
+                    if into.metadata(name)?.is_some_and(|about| about.ino() == inode) {
                         rename((into, name), (from, name))?;
                     }
                 }
@@ -207,7 +206,7 @@ fn put_beside(
     for number in 0_u32.. {
         let suffix = if number == 0 { String::new() } else { format!("-{number}") };
         let name = with_ending(new.1, &format!(".restored-{label}{suffix}"));
-        if into.about(&name)?.is_none() {
+        if into.metadata(&name)?.is_none() {
             result.beside += count_files(new)?;
             rename(new, (into, &name))?;
             return Ok(true);
@@ -224,7 +223,7 @@ fn put_beside(
 
 /// Whether two names are equal files or equal links.
 fn is_same((one, name): NameInFolder<'_>, (other, other_name): NameInFolder<'_>) -> io::Result<bool> {
-    let Some((a, b)) = one.about(name)?.zip(other.about(other_name)?) else { return Ok(false) };
+    let Some((a, b)) = one.metadata(name)?.zip(other.metadata(other_name)?) else { return Ok(false) };
     if a.is_symlink() && b.is_symlink() {
         return Ok(std::fs::read_link(one.entry(name))? == std::fs::read_link(other.entry(other_name))?);
     }
@@ -254,7 +253,7 @@ fn merge_messages(from: &OpenFolder, into: &OpenFolder, result: &mut MergeResult
         let target = into.existing_folder(folder)?;
         let (missing, existing): (Vec<OsString>, Vec<OsString>) =
             source.names()?.into_iter().partition(|name| known.insert(maildir::message_id(name).to_vec()));
-        result.there += existing.len() as u64;
+        result.existing += existing.len() as u64;
 
         let letters = KeywordLetters::assign(from, into, &missing)?;
         for name in missing {

@@ -2,7 +2,7 @@
 
 use crate::restic::ResticError;
 use crate::restic::reader::{Entry, EntryKind, ReadSession};
-use crate::volume_files::open_folder::{HeldEntry, OpenFolder, replaced};
+use crate::volume_files::open_folder::{HeldEntry, OpenFolder, replaced_error};
 use rustix::fs::{AtFlags, CWD, FileType, Timespec, Timestamps, UTIME_OMIT, XattrFlags};
 use rustix::io::Errno;
 use std::fs::Permissions;
@@ -60,8 +60,8 @@ pub(super) fn apply_all(
 
 fn apply(root: &OpenFolder, path: &Path, entry: &Entry) -> io::Result<()> {
     let held = root.hold(path)?;
-    if FileType::from_raw_mode(held.about.mode()) != file_type(entry.kind) {
-        return Err(replaced());
+    if FileType::from_raw_mode(held.metadata.mode()) != file_type(entry.kind) {
+        return Err(replaced_error());
     }
 
     let extended = entry
@@ -101,7 +101,7 @@ impl FileMetadata<'_> {
         }
 
         set_attributes(&path, &self.extended)?;
-        if !held.about.is_symlink() {
+        if !held.metadata.is_symlink() {
             std::fs::set_permissions(&path, Permissions::from_mode(self.permissions))?;
         }
         Ok(rustix::fs::utimensat(CWD, &path, &self.times, AtFlags::empty())?)

@@ -283,7 +283,7 @@ impl<V: Visitor> Walk<'_, V> {
 fn without_present(entries: Vec<Child>, present: &OpenFolder, is_mail: bool) -> std::io::Result<Vec<Child>> {
     let mut missing = Vec::new();
     for child in entries {
-        let is_needed = match present.about(&child.entry.name)? {
+        let is_needed = match present.metadata(&child.entry.name)? {
             None => true,
             Some(about) if about.is_dir() => child.entry.kind == EntryKind::Dir,
             Some(_) => is_mail && child.entry.name == KEYWORDS,

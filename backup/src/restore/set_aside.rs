@@ -59,7 +59,8 @@ fn remove_shared(aside: &OpenFolder, in_use: Option<&OpenFolder>) -> io::Result<
             if remove_shared(&below, in_use.folder(&name)?.as_ref())? {
                 fs::remove_dir(aside.entry(&name))?;
             }
-        } else if aside.about(&name)?.zip(in_use.about(&name)?).is_some_and(|(a, b)| a.ino() == b.ino()) {
+        } else if aside.metadata(&name)?.zip(in_use.metadata(&name)?).is_some_and(|(a, b)| a.ino() == b.ino())
+        {
             fs::remove_file(aside.entry(&name))?;
         }
     }

@@ -370,12 +370,12 @@ fn a_merge_adds_missing_files_and_replaces_none() {
     expected.insert("notes/link".into(), "-> a".into());
     expected.insert("trap".into(), "-> /etc/passwd".into());
     assert_eq!(below(&into), expected);
-    assert_eq!(done, MergeResult { added: 3, messages: 0, there: 1, beside: 3, ..MergeResult::default() });
+    assert_eq!(done, MergeResult { added: 3, messages: 0, existing: 1, beside: 3, ..MergeResult::default() });
 
     // The merge is repeated, as after a crash that lost the result of the first run.
     put(&from, &[("notes/a", "a"), ("notes/b", "b"), ("notes/deep/c", "c"), ("new", "n")]);
     let again = merge(&from, &into, DAY).unwrap();
-    assert_eq!((again.added, again.there), (0, 3));
+    assert_eq!((again.added, again.existing), (0, 3));
     assert_eq!(below(&into), expected);
 }
 
@@ -431,7 +431,7 @@ fn a_merge_duplicates_no_maildir_message() {
         expected.insert(format!("marie/.{empty}/"), String::new());
     }
     assert_eq!(below(&into), expected);
-    assert_eq!(done, MergeResult { added: 5, messages: 4, there: 3, ..MergeResult::default() });
+    assert_eq!(done, MergeResult { added: 5, messages: 4, existing: 3, ..MergeResult::default() });
 
     let again = merge(&from, &into, DAY).unwrap();
     assert_eq!(again.added, 0);

@@ -16,8 +16,7 @@ const FIRST_UPLOADS_MAX: usize = 2;
 
 /// The kind of slot that a task takes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[deprecated = "Place=>TaskSlot"]
-pub enum Place {
+pub enum TaskSlot {
     /// The home itself never waits: a lost home is recovered from this backup, and it is small.
     Home,
     FirstUpload,
@@ -30,17 +29,14 @@ pub struct ActiveTask {
     pub subject: Subject,
     pub friend: HomeName,
     pub task: Task,
-    #[deprecated = "place=>slot"]
-    pub place: Place,
+    pub slot: TaskSlot,
     /// For how long the task has run.
-    #[deprecated = "age=>age_ms"]
-    pub age: u64,
+    pub age_ms: u64,
 }
 
 /// A task that is due.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[deprecated = "Waiting=>WaitingTask"]
-pub struct Waiting {
+pub struct WaitingTask {
     pub decision: Decision,
     /// Whether the friend has no backup of the subject yet.
     pub is_first: bool,
@@ -50,27 +46,25 @@ pub struct Waiting {
 
 /// A task that begins.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[deprecated = "Admitted=>AdmittedTask"]
-pub struct Admitted {
+pub struct AdmittedTask {
     pub decision: Decision,
-    #[deprecated = "place=>slot"]
-    pub place: Place,
+    pub slot: TaskSlot,
 }
 
 /// Returns the tasks that begin now. The waiting tasks are considered in their order.
-pub fn admit(waiting: Vec<Waiting>, mut running: Vec<ActiveTask>) -> Vec<Admitted> {
+pub fn admit(waiting: Vec<WaitingTask>, mut running: Vec<ActiveTask>) -> Vec<AdmittedTask> {
     let mut admitted = Vec::new();
     for task in waiting {
-        let Some(place) = free_slot(&task, &running) else { continue };
+        let Some(slot) = free_slot(&task, &running) else { continue };
         let Decision { subject, friend, task: kind, .. } = task.decision.clone();
-        running.push(ActiveTask { subject, friend, task: kind, place, age: 0 });
-        admitted.push(Admitted { decision: task.decision, place });
+        running.push(ActiveTask { subject, friend, task: kind, slot, age_ms: 0 });
+        admitted.push(AdmittedTask { decision: task.decision, slot });
     }
     admitted
 }
 
 /// The slot that a task can take now; `None` if it must wait.
-fn free_slot(waiting: &Waiting, running: &[ActiveTask]) -> Option<Place> {
+fn free_slot(waiting: &WaitingTask, running: &[ActiveTask]) -> Option<TaskSlot> {
     let Decision { subject, friend, task, .. } = &waiting.decision;
     let at_friend = || running.iter().filter(|other| other.friend == *friend);
     if at_friend().any(|other| other.subject == *subject) {
@@ -83,22 +77,22 @@ fn free_slot(waiting: &Waiting, running: &[ActiveTask]) -> Option<Place> {
     }
 
     if *subject == Subject::HomeItself {
-        return Some(Place::Home);
+        return Some(TaskSlot::Home);
     }
 
-    let in_slots = |place| at_friend().filter(move |other| other.place == place);
+    let in_slots = |place| at_friend().filter(move |other| other.slot == place);
     if waiting.is_first && task.needs_source() {
-        if in_slots(Place::FirstUpload).count() < FIRST_UPLOADS_MAX {
-            return Some(Place::FirstUpload);
+        if in_slots(TaskSlot::FirstUpload).count() < FIRST_UPLOADS_MAX {
+            return Some(TaskSlot::FirstUpload);
         }
         if !waiting.is_requested {
             return None;
         }
     }
 
-    let working = in_slots(Place::Regular).filter(|other| other.age < LONG_TASK_MS).count();
-    let has_room = working < REGULAR_MAX && in_slots(Place::Regular).count() < REGULAR_WITH_LONG_MAX;
-    has_room.then_some(Place::Regular)
+    let working = in_slots(TaskSlot::Regular).filter(|other| other.age_ms < LONG_TASK_MS).count();
+    let has_room = working < REGULAR_MAX && in_slots(TaskSlot::Regular).count() < REGULAR_WITH_LONG_MAX;
+    has_room.then_some(TaskSlot::Regular)
 }
 
 #[cfg(test)]
@@ -117,50 +111,53 @@ mod tests {
         )
     }
 
-    fn due(text: &str, task: Task) -> Waiting {
+    fn due(text: &str, task: Task) -> WaitingTask {
         let (subject, friend) = pair(text);
-        let decision = Decision { subject, friend, task, at: 0, why: String::new() };
-        Waiting { decision, is_first: false, is_requested: false }
+        let decision = Decision { subject, friend, task, at: 0, reason: String::new() };
+        WaitingTask { decision, is_first: false, is_requested: false }
     }
 
-    fn backups(all: &[&str]) -> Vec<Waiting> {
+    fn backups(all: &[&str]) -> Vec<WaitingTask> {
         all.iter().map(|text| due(text, Task::Backup)).collect()
     }
 
-    fn runs(all: &[&str], place: Place, age: u64) -> Vec<ActiveTask> {
-        let placed = |(subject, friend)| ActiveTask { subject, friend, task: Task::Backup, place, age };
+    fn runs(all: &[&str], slot: TaskSlot, age_ms: u64) -> Vec<ActiveTask> {
+        let placed = |(subject, friend)| ActiveTask { subject, friend, task: Task::Backup, slot, age_ms };
         all.iter().map(|text| placed(pair(text))).collect()
     }
 
-    fn begun(waiting: Vec<Waiting>, running: Vec<ActiveTask>) -> Vec<String> {
-        let text = |one: &Admitted| format!("{}@{}", one.decision.subject, one.decision.friend);
+    fn begun(waiting: Vec<WaitingTask>, running: Vec<ActiveTask>) -> Vec<String> {
+        let text = |one: &AdmittedTask| format!("{}@{}", one.decision.subject, one.decision.friend);
         admit(waiting, running).iter().map(text).collect()
     }
 
     #[test]
     fn a_slow_friend_delays_no_backup_to_another() {
-        let running = runs(&["mail@plaine", "films@plaine"], Place::Regular, 0);
+        let running = runs(&["mail@plaine", "films@plaine"], TaskSlot::Regular, 0);
         let waiting = backups(&["mail@plaine", "notes@plaine", "mail@alpes", "notes@alpes", "films@alpes"]);
         assert_eq!(begun(waiting, running), ["mail@alpes", "notes@alpes"]);
     }
 
     #[test]
     fn first_uploads_delay_neither_hourly_backups_nor_the_home_itself() {
-        let running = || runs(&["films@alpes", "photos@alpes"], Place::FirstUpload, 0);
-        let third = Waiting { is_first: true, ..due("music@alpes", Task::Backup) };
+        let running = || runs(&["films@alpes", "photos@alpes"], TaskSlot::FirstUpload, 0);
+        let third = WaitingTask { is_first: true, ..due("music@alpes", Task::Backup) };
         let mut waiting = backups(&["mail@alpes", "notes@alpes", "wiki@alpes", "home-itself@alpes"]);
         waiting.insert(0, third.clone());
         assert_eq!(begun(waiting, running()), ["mail@alpes", "notes@alpes", "home-itself@alpes"]);
-        assert_eq!(begun(vec![Waiting { is_requested: true, ..third }], running()), ["music@alpes"]);
+        assert_eq!(begun(vec![WaitingTask { is_requested: true, ..third }], running()), ["music@alpes"]);
     }
 
     #[test]
     fn long_backups_leave_their_places_to_others_within_a_bound() {
         let waiting = || backups(&["mail@alpes", "notes@alpes", "wiki@alpes"]);
         let two = ["films@alpes", "photos@alpes"];
-        assert_eq!(begun(waiting(), runs(&two, Place::Regular, LONG_TASK_MS - 1)), [""; 0]);
-        assert_eq!(begun(waiting(), runs(&two, Place::Regular, LONG_TASK_MS)), ["mail@alpes", "notes@alpes"]);
-        let three = runs(&["films@alpes", "photos@alpes", "music@alpes"], Place::Regular, DAY);
+        assert_eq!(begun(waiting(), runs(&two, TaskSlot::Regular, LONG_TASK_MS - 1)), [""; 0]);
+        assert_eq!(
+            begun(waiting(), runs(&two, TaskSlot::Regular, LONG_TASK_MS)),
+            ["mail@alpes", "notes@alpes"]
+        );
+        let three = runs(&["films@alpes", "photos@alpes", "music@alpes"], TaskSlot::Regular, DAY);
         assert_eq!(begun(waiting(), three), ["mail@alpes"]);
     }
 

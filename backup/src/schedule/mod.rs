@@ -7,7 +7,7 @@ mod summary;
 #[cfg(test)]
 mod tests;
 
-pub use admission::{ActiveTask, Admitted, Place, Waiting, admit};
+pub use admission::{ActiveTask, AdmittedTask, TaskSlot, WaitingTask, admit};
 pub use outcome::settle;
 pub use summary::{BackupSummary, age_max, last_cause, summarize};
 pub use thermidor_model::backup::{BackupFailure, BackupRecord, FailureEnds, Subject};
@@ -18,7 +18,7 @@ use crate::vault::{TransferLimits, Window};
 use jiff::tz::TimeZone;
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::Backoff;
-use thermidor_model::backup::{Evidence, RETRY_MAX_MS};
+use thermidor_model::backup::{Evidence, RETRY_DELAY_MAX_MS};
 use thermidor_model::name::HomeName;
 use thermidor_model::place_fault::PlaceFault;
 use thermidor_model::spread::{HolderRecord, SpreadRecord};
@@ -52,17 +52,14 @@ pub struct BackupSchedule {
     pub subject: Subject,
     pub friends: Vec<HomeName>,
     /// The time between two backups.
-    #[deprecated = "every=>interval_ms"]
-    pub every: u64,
+    pub interval_ms: u64,
     /// Times of the day at which backups may start; empty is the whole day.
     pub windows: Vec<Window>,
     /// The time between two test restores; 0 means never.
-    #[deprecated = "test_restore_every=>test_restore_interval_ms"]
-    pub test_restore_every: u64,
+    pub test_restore_interval_ms: u64,
     /// The first delay after a failure that ends by itself; it doubles each time. It is also the delay after a start or
     /// wake-up, so that the network and other work come first.
-    #[deprecated = "retry=>retry_delay_ms"]
-    pub retry: u64,
+    pub retry_delay_ms: u64,
 }
 
 /// A service, or the home itself, at a friend.
@@ -76,8 +73,7 @@ pub enum Task {
     /// Make a test restore.
     TestRestore,
     /// Ask the vault for proofs about random ranges of its packs.
-    #[deprecated = "Ask=>SpotCheck"]
-    Ask,
+    SpotCheck,
     /// Delete backups, as a person has requested.
     Forget(Forget),
     /// Repair the repository and make a backup, as a person has requested.
@@ -100,8 +96,7 @@ pub struct Decision {
     pub task: Task,
     /// When the task can start. This is not later than the present time if it can start already.
     pub at: u64,
-    #[deprecated = "why=>reason"]
-    pub why: String,
+    pub reason: String,
 }
 
 /// The next task of a subject at a friend.
@@ -114,9 +109,12 @@ struct NextTask {
 /// When to try again after a failure.
 fn next_attempt(schedule: &BackupSchedule, failure: &BackupFailure) -> u64 {
     let is_unplugged = failure.place_fault == Some(PlaceFault::NotMounted);
-    let delay_max = if is_unplugged { DISK_RETRY_DELAY_MAX.max(schedule.retry) } else { RETRY_MAX_MS };
+    let delay_max =
+        if is_unplugged { DISK_RETRY_DELAY_MAX.max(schedule.retry_delay_ms) } else { RETRY_DELAY_MAX_MS };
     let delay = match outcome::how_last_cause_ends(failure) {
-        FailureEnds::ByItself => Backoff::from_millis(schedule.retry, delay_max).delay_ms(failure.count),
+        FailureEnds::ByItself => {
+            Backoff::from_millis(schedule.retry_delay_ms, delay_max).delay_ms(failure.count)
+        }
         FailureEnds::ByAPerson => PERSON_RETRY_DELAY,
     };
     failure.at.saturating_add(delay)
@@ -150,9 +148,9 @@ pub fn decide(
 
             let NextTask { task, due, reason } = next_task(schedule, friend, &record, now);
             let ready = earliest_start(schedule, &record, task, due, awake, now, zone);
-            let overdue = now.saturating_sub(due).saturating_mul(1000) / schedule.every.max(1);
+            let overdue = now.saturating_sub(due).saturating_mul(1000) / schedule.interval_ms.max(1);
             let (subject, friend) = pair;
-            decisions.push((overdue, Decision { subject, friend, task, at: ready, why: reason }));
+            decisions.push((overdue, Decision { subject, friend, task, at: ready, reason }));
         }
     }
 
@@ -203,7 +201,7 @@ fn next_task(schedule: &BackupSchedule, friend: &HomeName, record: &BackupRecord
 
     // A backup that was skipped has only moved the time of the proof.
     let last = record.proven.and_then(|proven| plausible_time(proven, now)).unwrap_or_default().max(made);
-    let backup_due = last.saturating_add(schedule.every).saturating_sub(jitter(schedule, friend, last));
+    let backup_due = last.saturating_add(schedule.interval_ms).saturating_sub(jitter(schedule, friend, last));
     if backup_due <= now {
         let age = duration_text(now - last);
         let reason = format!("{subject} was last backed up to {friend} {age} ago");
@@ -217,7 +215,7 @@ fn next_task(schedule: &BackupSchedule, friend: &HomeName, record: &BackupRecord
 
     if let Some(failure) = &record.failure {
         let task = match failure.ended_by {
-            Evidence::SpotCheck => Task::Ask,
+            Evidence::SpotCheck => Task::SpotCheck,
             Evidence::Proof => Task::Prove,
             Evidence::Backup => Task::Backup,
         };
@@ -229,7 +227,7 @@ fn next_task(schedule: &BackupSchedule, friend: &HomeName, record: &BackupRecord
         return next;
     }
 
-    let reason = format!("{subject} is backed up to {friend} every {}", duration_text(schedule.every));
+    let reason = format!("{subject} is backed up to {friend} every {}", duration_text(schedule.interval_ms));
     NextTask { task: Task::Backup, due: backup_due, reason }
 }
 
@@ -250,7 +248,7 @@ fn due_check(
     let subject = &schedule.subject;
 
     // A recovered home knows of no snapshot before its first backup.
-    if schedule.test_restore_every > 0 && record.snapshot.is_some() {
+    if schedule.test_restore_interval_ms > 0 && record.snapshot.is_some() {
         let due = test_restore_due(schedule, record, now);
         if due <= now {
             let reason = format!("it is time to try a restore of {subject} from {friend}");
@@ -259,12 +257,12 @@ fn due_check(
     }
 
     if record.head.is_some() {
-        let last_check = record.asked.as_ref().and_then(|asked| plausible_time(asked.at, now));
+        let last_check = record.challenges.as_ref().and_then(|asked| plausible_time(asked.at, now));
         let due = last_check.map_or(0, |at| at.saturating_add(SPOT_CHECK_INTERVAL));
         if due <= now {
             let reason =
                 format!("it is time to ask {friend} for proofs that it still has the backups of {subject}");
-            return Some(NextTask { task: Task::Ask, due, reason });
+            return Some(NextTask { task: Task::SpotCheck, due, reason });
         }
     }
     None
@@ -273,11 +271,13 @@ fn due_check(
 /// When the friends of a spread backup are to be filled, if any needs it. The delay for a friend that is away or full
 /// grows with the time that this has lasted.
 fn next_fill_time(schedule: &BackupSchedule, spread: &SpreadRecord, now: u64) -> Option<u64> {
-    let checked_at = plausible_time(spread.looked, now).unwrap_or_default();
-    let delay = |holder: &HolderRecord| match &holder.trouble {
+    let checked_at = plausible_time(spread.checked_ms, now).unwrap_or_default();
+    let delay = |holder: &HolderRecord| match &holder.failure {
         _ if spread.is_filling => Some(0),
-        Some(failure) => Some(checked_at.saturating_sub(failure.since).min(RETRY_MAX_MS).max(schedule.retry)),
-        None => (!spread.is_complete(holder)).then_some(schedule.retry),
+        Some(failure) => Some(
+            checked_at.saturating_sub(failure.since).min(RETRY_DELAY_MAX_MS).max(schedule.retry_delay_ms),
+        ),
+        None => (!spread.is_complete(holder)).then_some(schedule.retry_delay_ms),
     };
     let shortest_delay = spread.present_holders().filter_map(|(_, holder)| delay(holder)).min()?;
     Some(checked_at.saturating_add(shortest_delay))
@@ -285,9 +285,9 @@ fn next_fill_time(schedule: &BackupSchedule, spread: &SpreadRecord, now: u64) ->
 
 /// When the next test restore is due, after the last successful one or the last failure.
 fn test_restore_due(schedule: &BackupSchedule, record: &BackupRecord, now: u64) -> u64 {
-    let drilled = record.drilled.and_then(|drilled| plausible_time(drilled, now));
-    let regular = drilled.map_or(0, |drilled| drilled.saturating_add(schedule.test_restore_every));
-    match record.drill.as_ref().and_then(|test_restore| test_restore.failure.as_ref()) {
+    let drilled = record.last_tested.and_then(|drilled| plausible_time(drilled, now));
+    let regular = drilled.map_or(0, |drilled| drilled.saturating_add(schedule.test_restore_interval_ms));
+    match record.test_restore.as_ref().and_then(|test_restore| test_restore.failure.as_ref()) {
         Some(failure) if failure.at <= now => {
             let delay = TEST_RESTORE_BACKOFF.delay_ms(failure.count);
             regular.max(failure.at.saturating_add(delay))
@@ -314,13 +314,13 @@ fn earliest_start(
         ready = ready.max(if failure.at > now { now } else { next_attempt(schedule, failure) });
     }
     if awake <= now {
-        ready = ready.max(awake.saturating_add(schedule.retry));
+        ready = ready.max(awake.saturating_add(schedule.retry_delay_ms));
     }
 
     // Only backups are bound to the hours.
     if task == Task::Backup {
         let hours = TransferLimits { windows: schedule.windows.clone(), ..TransferLimits::default() };
-        if let Err(minutes) = hours.open(minute_of_day(ready, zone)) {
+        if let Err(minutes) = hours.check_open(minute_of_day(ready, zone)) {
             let minute_start = ready - ready % MINUTE;
             ready = minute_start + u64::from(minutes) * MINUTE;
         }
@@ -331,7 +331,7 @@ fn earliest_start(
 
 /// The most by which a backup may start before its interval is over, in milliseconds.
 pub fn jitter_max(schedule: &BackupSchedule) -> u64 {
-    (schedule.every / JITTER_DIVISOR).min(JITTER_MAX)
+    (schedule.interval_ms / JITTER_DIVISOR).min(JITTER_MAX)
 }
 
 /// How much earlier a backup starts: always the same for a pair and its last backup.

@@ -6,7 +6,7 @@ use thermidor_model::backup::Evidence;
 
 /// How the cause of the last attempt's failure ends. An earlier cause may still need a person.
 pub(super) fn how_last_cause_ends(failure: &BackupFailure) -> FailureEnds {
-    if failure.last_passes { FailureEnds::ByItself } else { failure.passes }
+    if failure.last_is_transient { FailureEnds::ByItself } else { failure.ends }
 }
 
 /// The record to keep after a task has returned `record`, and why the task itself has failed, if it has.
@@ -23,11 +23,11 @@ pub fn settle(
         // No backup is left that could fail.
         Task::Forget(Forget::Everything | Forget::Rest) if record.made.is_none() => Some(Evidence::Backup),
         Task::Prove => Some(Evidence::Proof),
-        Task::Ask => Some(Evidence::SpotCheck),
+        Task::SpotCheck => Some(Evidence::SpotCheck),
         Task::Forget(_) | Task::TestRestore | Task::Fill => None,
     };
 
-    let test_failure = match &record.drill {
+    let test_failure = match &record.test_restore {
         Some(test_restore) if task == Task::TestRestore => test_restore.failure.as_ref(),
         _ => None,
     };
@@ -66,15 +66,15 @@ mod tests {
     #[test]
     fn only_a_task_that_does_as_much_as_the_failed_one_ends_its_failure() {
         let ending = |previous: BackupRecord| {
-            let all = [OLDER, Task::Fill, Task::TestRestore, Task::Ask, Task::Prove, Task::Backup];
+            let all = [OLDER, Task::Fill, Task::TestRestore, Task::SpotCheck, Task::Prove, Task::Backup];
             Vec::from_iter(
                 all.into_iter().filter(|task| settle(*task, &previous, sound()) == (sound(), None)),
             )
         };
         assert_eq!(ending(failed(Task::Backup, &sound())), [Task::Backup]);
-        assert_eq!(ending(failed(Task::Ask, &failed(Task::Backup, &sound()))), [Task::Backup]);
+        assert_eq!(ending(failed(Task::SpotCheck, &failed(Task::Backup, &sound()))), [Task::Backup]);
         assert_eq!(ending(failed(Task::Prove, &sound())), [Task::Prove, Task::Backup]);
-        assert_eq!(ending(failed(Task::Ask, &sound())), [Task::Ask, Task::Prove, Task::Backup]);
+        assert_eq!(ending(failed(Task::SpotCheck, &sound())), [Task::SpotCheck, Task::Prove, Task::Backup]);
         assert_eq!(failed(OLDER, &sound()), sound());
     }
 
@@ -90,12 +90,14 @@ mod tests {
 
     #[test]
     fn absence_does_not_hide_what_needs_a_person() {
-        let kept =
-            failed(Task::Backup, &failed(Task::Ask, &sound().after_failure(1, ByAPerson, "damaged".into())))
-                .failure
-                .unwrap();
+        let kept = failed(
+            Task::Backup,
+            &failed(Task::SpotCheck, &sound().after_failure(1, ByAPerson, "damaged".into())),
+        )
+        .failure
+        .unwrap();
         assert_eq!(
-            (kept.describe().as_str(), kept.passes, kept.at),
+            (kept.describe().as_str(), kept.ends, kept.at),
             ("away. Before that: damaged", ByAPerson, 2)
         );
         assert_eq!(how_last_cause_ends(&kept), ByItself);

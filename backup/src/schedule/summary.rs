@@ -27,8 +27,7 @@ pub struct BackupSummary {
     /// Friends whose last task failed.
     pub failing: Vec<HomeName>,
     /// Whether a person has to solve a failure.
-    #[deprecated = "person=>needs_person"]
-    pub person: bool,
+    pub needs_person: bool,
     /// The gravest failure, in one sentence.
     pub failure: Option<String>,
     /// The sentence about a backup that is too old. A first backup that is under way is not too old.
@@ -43,7 +42,7 @@ impl BackupSummary {
     /// Whether anything is wrong. A first backup or a first test that is still to come is no problem.
     pub fn has_problem(&self) -> bool {
         let is_behind = self.too_old.is_some() || (self.late && self.failure.is_some());
-        is_behind || self.person || self.fragile || self.untested.is_some()
+        is_behind || self.needs_person || self.fragile || self.untested.is_some()
     }
 }
 
@@ -67,14 +66,14 @@ pub fn summarize(
         fragile: false,
         spread: None,
         failing: Vec::new(),
-        person: false,
+        needs_person: false,
         failure: None,
         too_old,
         untested: None,
         text,
     };
 
-    let spot_checks = newest.and_then(|(_, friend)| backups.record(friend)?.asked.as_ref());
+    let spot_checks = newest.and_then(|(_, friend)| backups.record(friend)?.challenges.as_ref());
     if let Some(spot_checks) = spot_checks
         && spot_checks.ranges > 0
     {
@@ -156,11 +155,11 @@ impl SubjectBackups<'_> {
 
         // The first failure that needs a person is the gravest.
         let span = duration_text(self.now.saturating_sub(failure.since));
-        if !summary.person {
+        if !summary.needs_person {
             let message = format!("{friend} has failed for {span}: {}", last_cause(failure, self.now));
             summary.failure = Some(self.about_subject(&message));
         }
-        summary.person |= failure.passes == FailureEnds::ByAPerson;
+        summary.needs_person |= failure.ends == FailureEnds::ByAPerson;
         summary.failing.push(friend.clone());
 
         summary.text += &format!(
@@ -194,9 +193,9 @@ impl SubjectBackups<'_> {
             return;
         };
 
-        summary.fragile = spread.bears.is_some_and(|bears| bears < 1);
-        let mut failures = spread.present_holders().flat_map(|(_, holder)| &holder.trouble);
-        summary.person |= failures.any(|failure| failure.passes == FailureEnds::ByAPerson);
+        summary.fragile = spread.tolerable_losses.is_some_and(|bears| bears < 1);
+        let mut failures = spread.present_holders().flat_map(|(_, holder)| &holder.failure);
+        summary.needs_person |= failures.any(|failure| failure.ends == FailureEnds::ByAPerson);
 
         let message = spread_text(spread, self.now);
         summary.text += &format!("; spread: {message}");
@@ -215,14 +214,14 @@ impl SubjectBackups<'_> {
         }
 
         summary.untried = true;
-        if record.drill.as_ref().is_some_and(|test| test.failure.is_some()) {
+        if record.test_restore.as_ref().is_some_and(|test| test.failure.is_some()) {
             summary.text += &format!(
                 "; `thermidor backup check {} --from {friend} --drill` tries again",
                 self.schedule.subject
             );
         }
         // The first test follows the first backup, so it is no problem that there was none yet.
-        if record.drill.is_some() || record.drilled.is_some() {
+        if record.test_restore.is_some() || record.last_tested.is_some() {
             summary.untested = Some(self.about_subject(&message));
         }
     }
@@ -266,15 +265,15 @@ fn test_restore_text(
     now: u64,
 ) -> Option<(bool, String)> {
     let age = |at: u64| duration_text(now.saturating_sub(at));
-    let failure = record.drill.as_ref().and_then(|test_restore| test_restore.failure.as_ref());
+    let failure = record.test_restore.as_ref().and_then(|test_restore| test_restore.failure.as_ref());
 
     if let Some(failure) = failure
-        && record.drill.as_ref().is_some_and(|test| test.is_inconclusive())
+        && record.test_restore.as_ref().is_some_and(|test| test.is_inconclusive())
     {
         let age = age(failure.at);
         return Some((
             false,
-            format!("a test restore from {friend} was inconclusive {age} ago: {}", failure.why),
+            format!("a test restore from {friend} was inconclusive {age} ago: {}", failure.error),
         ));
     }
     if let Some(failure) = failure {
@@ -287,19 +286,19 @@ fn test_restore_text(
         return Some((true, message));
     }
 
-    match record.drilled {
+    match record.last_tested {
         // Without a proved backup there is nothing to restore.
-        None if schedule.test_restore_every == 0 || record.proven.is_none() => None,
+        None if schedule.test_restore_interval_ms == 0 || record.proven.is_none() => None,
         None => Some((true, format!("no restore from {friend} has been tried yet"))),
-        Some(at) if plausible_time(at, now).is_none() => (schedule.test_restore_every > 0).then(|| {
+        Some(at) if plausible_time(at, now).is_none() => (schedule.test_restore_interval_ms > 0).then(|| {
             (
                 true,
                 format!("it is unknown when a restore from {friend} was last tried, since a clock was ahead"),
             )
         }),
         Some(at) => {
-            let allowed = schedule.test_restore_every.saturating_mul(2).saturating_add(HOUR);
-            let is_old = schedule.test_restore_every > 0 && now.saturating_sub(at) > allowed;
+            let allowed = schedule.test_restore_interval_ms.saturating_mul(2).saturating_add(HOUR);
+            let is_old = schedule.test_restore_interval_ms > 0 && now.saturating_sub(at) > allowed;
             let warning = if is_old { ", which is too long ago" } else { "" };
             Some((is_old, format!("a restore from {friend} was last tried {} ago{warning}", age(at))))
         }
@@ -311,6 +310,10 @@ fn test_restore_text(
 pub fn age_max(schedule: &BackupSchedule) -> u64 {
     let hours = TransferLimits { windows: schedule.windows.clone(), ..TransferLimits::default() };
     let closed_minutes =
-        (0..(DAY / MINUTE) as u16).filter_map(|minute| hours.open(minute).err()).max().unwrap_or(0);
-    schedule.every.saturating_mul(2).saturating_add(u64::from(closed_minutes) * MINUTE).saturating_add(HOUR)
+        (0..(DAY / MINUTE) as u16).filter_map(|minute| hours.check_open(minute).err()).max().unwrap_or(0);
+    schedule
+        .interval_ms
+        .saturating_mul(2)
+        .saturating_add(u64::from(closed_minutes) * MINUTE)
+        .saturating_add(HOUR)
 }

@@ -4,7 +4,7 @@ use super::*;
 use crate::job::OldBackups;
 use crate::restic::ResticError;
 use thermidor_model::ServiceName;
-use thermidor_model::backup::{ChallengeResults, HeadMark, RETRY_DEFAULT_MS, TestRestore};
+use thermidor_model::backup::{ChallengeResults, HeadMark, RETRY_DELAY_DEFAULT_MS, TestRestore};
 
 /// A Monday, midnight UTC.
 const NOW: u64 = 1_764_547_200_000;
@@ -22,10 +22,10 @@ fn schedule(interval: u64, friends: &[&str]) -> BackupSchedule {
     BackupSchedule {
         subject: service("mail"),
         friends,
-        every: interval,
+        interval_ms: interval,
         windows: Vec::new(),
-        test_restore_every: 0,
-        retry: RETRY_DEFAULT_MS,
+        test_restore_interval_ms: 0,
+        retry_delay_ms: RETRY_DELAY_DEFAULT_MS,
     }
 }
 
@@ -91,7 +91,7 @@ fn the_first_backup_is_due_at_once_and_each_is_proved() {
     assert_eq!(brief_decisions(&hourly, &records, NOW + HOUR), [one("alice", Task::Backup, 0)]);
 
     let decision = decide(&[hourly], &records, &BTreeSet::new(), 0, NOW + 3 * HOUR, &TimeZone::UTC).remove(0);
-    assert_eq!(decision.why, "mail was last backed up to alice 3 h ago");
+    assert_eq!(decision.reason, "mail was last backed up to alice 3 h ago");
 }
 
 #[test]
@@ -106,10 +106,10 @@ fn a_skipped_backup_counts_unless_its_clock_was_ahead() {
 #[test]
 fn test_restores_are_due_periodically() {
     let mut daily = schedule(DAY, &["alice"]);
-    daily.test_restore_every = 7 * DAY;
+    daily.test_restore_interval_ms = 7 * DAY;
     let records = records_of(&[("alice", made(NOW))]);
     assert_eq!(brief_decisions(&daily, &records, NOW + 1), [one("alice", Task::TestRestore, 0)]);
-    let drilled = BackupRecord { drilled: Some(NOW), ..made(NOW + 7 * DAY - HOUR) };
+    let drilled = BackupRecord { last_tested: Some(NOW), ..made(NOW + 7 * DAY - HOUR) };
     let records = records_of(&[("alice", drilled)]);
     assert_eq!(brief_decisions(&daily, &records, NOW + 7 * DAY - 1)[0].1, Task::Backup);
     assert_eq!(brief_decisions(&daily, &records, NOW + 7 * DAY), [one("alice", Task::TestRestore, 0)]);
@@ -121,32 +121,32 @@ fn a_vault_is_audited_between_backups() {
     let head = Some(HeadMark { number: 1, hash: "h".into() });
     let signed = BackupRecord { head, ..made(NOW) };
     let asked = |at| BackupRecord {
-        asked: Some(ChallengeResults { at, ..ChallengeResults::default() }),
+        challenges: Some(ChallengeResults { at, ..ChallengeResults::default() }),
         ..signed.clone()
     };
     let next =
         |record: BackupRecord, now| brief_decisions(&daily, &records_of(&[("alice", record)]), now).remove(0);
 
-    assert_eq!(next(signed.clone(), NOW + 1), one("alice", Task::Ask, 0));
+    assert_eq!(next(signed.clone(), NOW + 1), one("alice", Task::SpotCheck, 0));
     assert_eq!(next(asked(NOW + 1), NOW + 6 * HOUR).1, Task::Backup);
-    assert_eq!(next(asked(NOW + 1), NOW + 6 * HOUR + 1), one("alice", Task::Ask, 0));
+    assert_eq!(next(asked(NOW + 1), NOW + 6 * HOUR + 1), one("alice", Task::SpotCheck, 0));
 
     // Due backups come first, and a failure's wait is respected.
     assert_eq!(next(asked(NOW + 1), NOW + DAY).1, Task::Backup);
     let mut failed = failed(asked(NOW), NOW + 6 * HOUR, 1, FailureEnds::ByAPerson);
     assert_eq!(next(failed.clone(), NOW + 6 * HOUR), one("alice", Task::Backup, PERSON_RETRY_DELAY));
     failed.failure.as_mut().unwrap().ended_by = Evidence::SpotCheck;
-    assert_eq!(next(failed, NOW + 6 * HOUR), one("alice", Task::Ask, PERSON_RETRY_DELAY));
+    assert_eq!(next(failed, NOW + 6 * HOUR), one("alice", Task::SpotCheck, PERSON_RETRY_DELAY));
 
     // A clock was set back: the real time of the record is unknown.
-    assert_eq!(next(asked(NOW + 400 * DAY), NOW + 1), one("alice", Task::Ask, 0));
+    assert_eq!(next(asked(NOW + 400 * DAY), NOW + 1), one("alice", Task::SpotCheck, 0));
 }
 
 #[test]
 fn a_failed_test_restore_is_retried_with_growing_pauses_and_delays_no_backup() {
     let mut hourly = schedule(HOUR, &["alice"]);
-    hourly.test_restore_every = 7 * DAY;
-    let mut record = BackupRecord { drilled: Some(NOW - 8 * DAY), ..made(NOW) };
+    hourly.test_restore_interval_ms = 7 * DAY;
+    let mut record = BackupRecord { last_tested: Some(NOW - 8 * DAY), ..made(NOW) };
     let mut delays = Vec::new();
     for _ in 0..8 {
         record = record.after_test_restore(
@@ -180,7 +180,7 @@ fn failed_and_overdue_test_restores_are_warnings_and_successful_ones_are_shown()
     };
     assert_eq!(test_status(&daily, &made(NOW), NOW), (false, String::new()), "no test restore is configured");
 
-    daily.test_restore_every = 7 * DAY;
+    daily.test_restore_interval_ms = 7 * DAY;
     let (untried, text) = test_status(&daily, &BackupRecord::default(), NOW);
     assert!(!untried && !text.contains("restore"), "there is no backup to restore: {text}");
     let never = (true, "no restore from alice has been tried yet".to_owned());
@@ -214,7 +214,7 @@ fn a_failing_friend_does_not_delay_backups_to_others() {
         ("alice", failed(made(late), NOW - 1, 6, FailureEnds::ByItself)),
         ("carol", made(late)),
     ]);
-    let delay = RETRY_DEFAULT_MS * 32 - 1;
+    let delay = RETRY_DELAY_DEFAULT_MS * 32 - 1;
     assert_eq!(
         brief_decisions(&hourly, &records, NOW),
         [one("carol", Task::Backup, 0), one("alice", Task::Backup, delay)]
@@ -229,7 +229,7 @@ fn a_failing_friend_does_not_delay_backups_to_others() {
         &records_of(&[("alice", records[&pair("alice")].clone()), ("carol", made(NOW - HOUR))]),
         NOW,
     );
-    assert!(!summary.late && !summary.person);
+    assert!(!summary.late && !summary.needs_person);
     assert_eq!(summary.failing, [home("alice")]);
     assert_eq!(
         summary.text,
@@ -253,20 +253,20 @@ fn pauses_after_failures_double_up_to_a_limit() {
 
     let delays: Vec<u64> = (1..=9).map(|times| after(times, FailureEnds::ByItself) / MINUTE).collect();
     assert_eq!(delays, [2, 4, 8, 16, 32, 64, 120, 120, 120]);
-    assert_eq!(after(100, FailureEnds::ByItself), RETRY_MAX_MS);
+    assert_eq!(after(100, FailureEnds::ByItself), RETRY_DELAY_MAX_MS);
     assert_eq!(after(1, FailureEnds::ByAPerson), PERSON_RETRY_DELAY);
 
-    let hasty = BackupSchedule { retry: 5_000, ..hourly.clone() };
+    let hasty = BackupSchedule { retry_delay_ms: 5_000, ..hourly.clone() };
     let wait = |times| {
         let failed = failed(BackupRecord::default(), NOW, times, FailureEnds::ByItself);
         brief_decisions(&hasty, &records_of(&[("alice", failed)]), NOW).remove(0).2
     };
-    assert_eq!((wait(1), wait(3), wait(100)), (5_000, 20_000, RETRY_MAX_MS));
+    assert_eq!((wait(1), wait(3), wait(100)), (5_000, 20_000, RETRY_DELAY_MAX_MS));
 
-    assert_eq!(ResticError::NoRoom.passes(), FailureEnds::ByAPerson);
-    assert_eq!(ResticError::Unreachable(String::new()).passes(), FailureEnds::ByItself);
+    assert_eq!(ResticError::NoRoom.failure_ends(), FailureEnds::ByAPerson);
+    assert_eq!(ResticError::Unreachable(String::new()).failure_ends(), FailureEnds::ByItself);
     let records = records_of(&[("alice", failed(made(NOW), NOW, 1, FailureEnds::ByAPerson))]);
-    assert!(summarize(&hourly, &records, NOW).person);
+    assert!(summarize(&hourly, &records, NOW).needs_person);
 }
 
 #[test]
@@ -306,11 +306,11 @@ fn after_a_suspend_one_backup_follows_after_some_minutes() {
         assert_eq!(all.len(), 1);
         all[0].at
     };
-    assert_eq!(decided(woken), woken + RETRY_DEFAULT_MS);
-    assert!(decided(woken + RETRY_DEFAULT_MS) <= woken + RETRY_DEFAULT_MS);
+    assert_eq!(decided(woken), woken + RETRY_DELAY_DEFAULT_MS);
+    assert!(decided(woken + RETRY_DELAY_DEFAULT_MS) <= woken + RETRY_DELAY_DEFAULT_MS);
 
-    let records = records_of(&[("alice", made(woken + RETRY_DEFAULT_MS))]);
-    assert!(brief_decisions(&hourly, &records, woken + RETRY_DEFAULT_MS + 1)[0].2 > 50 * MINUTE);
+    let records = records_of(&[("alice", made(woken + RETRY_DELAY_DEFAULT_MS))]);
+    assert!(brief_decisions(&hourly, &records, woken + RETRY_DELAY_DEFAULT_MS + 1)[0].2 > 50 * MINUTE);
 }
 
 #[test]
@@ -340,8 +340,8 @@ fn a_clock_that_was_set_back_stops_nothing() {
 #[test]
 fn a_test_restore_made_while_the_clock_was_ahead_is_repeated() {
     let mut daily = schedule(DAY, &["alice"]);
-    daily.test_restore_every = 7 * DAY;
-    let record = BackupRecord { drilled: Some(NOW + 400 * DAY), ..made(NOW) };
+    daily.test_restore_interval_ms = 7 * DAY;
+    let record = BackupRecord { last_tested: Some(NOW + 400 * DAY), ..made(NOW) };
     let records = records_of(&[("alice", record)]);
     assert_eq!(brief_decisions(&daily, &records, NOW + 1), [one("alice", Task::TestRestore, 0)]);
     let summary = summarize(&daily, &records, NOW + 1);
@@ -378,11 +378,11 @@ fn each_friend_that_is_behind_is_named_with_a_command() {
     let vault = || home("alice");
     let subject = || service("mail");
     let full = |old| JobError::QuotaUsed { vault: vault(), subject: subject(), quota: 1, used: 1, old };
-    let rotten = JobError::Damaged { vault: vault(), subject: subject(), why: "a pack".into() };
+    let rotten = JobError::Damaged { vault: vault(), subject: subject(), reason: "a pack".into() };
     for (error, way) in [
         (JobError::Restic(ResticError::Killed(9)), run),
         (JobError::Restic(ResticError::DiskFull), run),
-        (JobError::FilesThere { vault: vault() }, run),
+        (JobError::VaultOutOfInodes { vault: vault() }, run),
         (full(OldBackups::IsFirst), run),
         (full(OldBackups::Nothing), run),
         (full(OldBackups::Aged(180 * DAY)), "`thermidor backup forget mail --at alice --older-than 90d`"),
@@ -445,7 +445,9 @@ fn backups_stay_regular_over_a_month() {
                     *backups.entry(decision.friend.to_string()).or_insert(0u64) += 1;
                 }
                 Task::Prove => record.proven = record.made,
-                Task::TestRestore | Task::Ask => panic!("no test restore is wanted, and no head was signed"),
+                Task::TestRestore | Task::SpotCheck => {
+                    panic!("no test restore is wanted, and no head was signed")
+                }
                 Task::Forget(_) | Task::Repair => panic!("only a person requests that"),
                 Task::Fill => panic!("nothing is spread"),
             }
@@ -464,7 +466,7 @@ fn backups_stay_regular_over_a_month() {
 
 #[test]
 fn no_restore_is_tested_before_the_first_backup_of_a_recovered_home() {
-    let daily = BackupSchedule { test_restore_every: 7 * DAY, ..schedule(DAY, &["alice"]) };
+    let daily = BackupSchedule { test_restore_interval_ms: 7 * DAY, ..schedule(DAY, &["alice"]) };
     let next = |record| brief_decisions(&daily, &records_of(&[("alice", record)]), NOW + 1)[0].1;
     assert_eq!(next(made(NOW)), Task::TestRestore);
     assert_eq!(next(BackupRecord { snapshot: None, ..made(NOW) }), Task::Backup);
@@ -476,8 +478,8 @@ fn filling_starts_by_itself_and_asks_an_absent_friend_ever_less_often() {
     let mut whole = SpreadRecord::for_friends(None, &["a", "b", "c", "d", "e"].map(home));
     whole.holders.values_mut().for_each(|holder| holder.head = Some(1));
     whole.head = Some(1);
-    whole.bears = Some(2);
-    whole.looked = NOW;
+    whole.tolerable_losses = Some(2);
+    whole.checked_ms = NOW;
 
     let next = |change: &dyn Fn(&mut SpreadRecord), after: u64| {
         let mut spread = whole.clone();
@@ -487,15 +489,15 @@ fn filling_starts_by_itself_and_asks_an_absent_friend_ever_less_often() {
     };
 
     assert_eq!(next(&|_| {}, HOUR).0, Task::Backup);
-    let behind = |spread: &mut SpreadRecord| spread.holders.get_mut("c").unwrap().lacks = 7;
+    let behind = |spread: &mut SpreadRecord| spread.holders.get_mut("c").unwrap().missing_files = 7;
     assert_eq!([MINUTE, 2 * MINUTE].map(|after| next(&behind, after).0), [Task::Backup, Task::Fill]);
     assert_eq!(next(&behind, DAY).0, Task::Backup, "a due backup comes first");
     assert_eq!(next(&|spread| spread.is_filling = true, 0).0, Task::Fill);
 
     let away = |spread: &mut SpreadRecord| {
         let failure = BackupFailure::next(None, NOW - HOUR, FailureEnds::ByItself, "is away".into());
-        spread.holders.get_mut("c").unwrap().trouble = Some(failure);
-        spread.bears = Some(0);
+        spread.holders.get_mut("c").unwrap().failure = Some(failure);
+        spread.tolerable_losses = Some(0);
     };
     assert_eq!([HOUR - 1, HOUR].map(|after| next(&away, after).0), [Task::Backup, Task::Fill]);
     let summary = next(&away, 0).1;
@@ -507,11 +509,11 @@ fn filling_starts_by_itself_and_asks_an_absent_friend_ever_less_often() {
 fn a_failed_backup_is_tried_again_while_friends_are_being_filled() {
     let schedule = schedule(DAY, &["spread"]);
     let spread = SpreadRecord::for_friends(None, &["a", "b", "c", "d", "e"].map(home));
-    let spread = Some(Box::new(SpreadRecord { is_filling: true, looked: NOW, ..spread }));
+    let spread = Some(Box::new(SpreadRecord { is_filling: true, checked_ms: NOW, ..spread }));
     let record = BackupRecord { spread, ..made(NOW - DAY) };
     let records = records_of(&[("spread", record.after_failure(NOW, FailureEnds::ByItself, "away".into()))]);
     assert_eq!(
-        [0, schedule.retry].map(|after| brief_decisions(&schedule, &records, NOW + after)[0].1),
+        [0, schedule.retry_delay_ms].map(|after| brief_decisions(&schedule, &records, NOW + after)[0].1),
         [Task::Fill, Task::Backup]
     );
 }
@@ -530,5 +532,5 @@ fn a_place_is_tried_sooner_if_it_is_a_disk_or_has_worked_for_another_service() {
     assert_eq!(wait(PlaceFault::NotMounted, &[]), 30 * MINUTE);
     assert_eq!(wait(PlaceFault::Unreachable, &notes_at("far", NOW - 1)), 2 * HOUR);
     assert_eq!(wait(PlaceFault::Unreachable, &notes_at("near", NOW + 1)), 2 * HOUR);
-    assert_eq!(wait(PlaceFault::Unreachable, &notes_at("far", NOW + 1)), RETRY_DEFAULT_MS);
+    assert_eq!(wait(PlaceFault::Unreachable, &notes_at("far", NOW + 1)), RETRY_DELAY_DEFAULT_MS);
 }

@@ -27,7 +27,7 @@ impl Spread {
         let has_challenges = !taken.is_empty();
 
         let recorded = &mut outcomes;
-        let sent = holder.visit(|mut client| async move {
+        let sent = holder.with_client(|mut client| async move {
             for challenge in &taken {
                 let outcome = client.challenge(&holder.folder, challenge).await?;
                 if let Outcome::Wrong(name) | Outcome::Unanswered(name, _) = outcome {
@@ -39,7 +39,7 @@ impl Spread {
         });
 
         if let Err(error) = sent.await {
-            holder.note(&error);
+            holder.record_error(&error);
             holder.findings().evades_challenges |= has_challenges;
             // A single failure may be a broken line. The friend is blamed once for each period of failures.
             let is_blamed = |since| holder.record.fault.as_ref().is_some_and(|(at, _)| *at >= since);
@@ -95,7 +95,7 @@ impl Spread {
     /// Whether enough friends have a file intact, according to their vaults. A friend that is away counts as having it.
     pub(super) async fn verify(&self, blob @ (kind, name): Blob) -> bool {
         let check = |holder| async move {
-            let verified = Holder::visit(holder, |mut client| async move {
+            let verified = Holder::with_client(holder, |mut client| async move {
                 client.verify_blob(&holder.folder, kind, name).await
             });
             let is_damaged = matches!(verified.await, Ok(false));

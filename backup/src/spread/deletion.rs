@@ -3,7 +3,7 @@
 
 use super::holder::Holder;
 use super::line::CallError;
-use super::share::HEADER;
+use super::share::HEADER_BYTES;
 use super::survey::{Survey, is_in};
 use super::{Blob, Spread, SpreadError};
 use crate::vault::{BlobKind, Capacity, DeletionScope, Listing, StatementBody, StatementError};
@@ -15,7 +15,7 @@ const DELETION_ORDER: [BlobKind; 4] = [BlobKind::Keys, BlobKind::Snapshots, Blob
 
 impl Holder {
     async fn capacity(&self) -> Result<Capacity, CallError> {
-        self.visit(|mut client| async move { client.capacity().await }).await
+        self.with_client(|mut client| async move { client.capacity().await }).await
     }
 }
 
@@ -29,14 +29,15 @@ impl Spread {
         for (holder, response) in answering.iter().zip(responses) {
             match response {
                 Ok(capacity) => capacities.push(capacity),
-                Err(error) => holder.note(&error),
+                Err(error) => holder.record_error(&error),
             }
         }
 
         // A list takes a share of each pack from a friend, but headers and all other files in full.
-        let is_everyone = self.all_answer() && capacities.len() == answering.len();
-        let uncut_size =
-            |(blob, size): (&Blob, &u64)| if blob.0 == BlobKind::Data { HEADER as u64 + 1 } else { *size };
+        let is_everyone = self.all_writable() && capacities.len() == answering.len();
+        let uncut_size = |(blob, size): (&Blob, &u64)| {
+            if blob.0 == BlobKind::Data { HEADER_BYTES as u64 + 1 } else { *size }
+        };
         let uncut: u64 = survey.whole.sizes.iter().map(uncut_size).sum();
         let factor = self.needed() as u64;
         let deletable = match capacities.iter().map(|capacity| capacity.deletable).min() {
@@ -63,7 +64,7 @@ impl Spread {
         scope: Option<DeletionScope>,
     ) -> Result<(), SpreadError> {
         let mut survey = self.survey().await?;
-        if !self.all_answer() || self.members().any(|holder| !survey.listed.contains_key(&holder.name)) {
+        if !self.all_writable() || self.members().any(|holder| !survey.listed.contains_key(&holder.name)) {
             return Err(self.too_few("deleting", self.record.present_holders().count()));
         }
         if scope.is_some_and(|scope| scope.listing != survey.whole.fingerprint()) {

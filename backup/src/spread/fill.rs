@@ -73,7 +73,7 @@ impl Spread {
             && survey.has_all(holder, head)
             && let Err(error) = holder.give_head(self.generation, head).await
         {
-            holder.note(&error);
+            holder.record_error(&error);
         }
     }
 
@@ -81,12 +81,12 @@ impl Spread {
     async fn prepare(&self, holder: &Holder) -> bool {
         let config = self.known.lock().config.clone();
         let post = |below: &str, content: Bytes| {
-            holder.ask(Call::post(holder.path(None, below), (content, Bytes::new())))
+            holder.request(Call::post(holder.path(None, below), (content, Bytes::new())))
         };
         let require_person =
-            |reason: &str| holder.findings().trouble = Some((FailureEnds::ByAPerson, reason.into()));
+            |reason: &str| holder.findings().problem = Some((FailureEnds::ByAPerson, reason.into()));
 
-        let created = match holder.ask(Call::get(holder.path(None, "config"), CONFIG_MAX)).await {
+        let created = match holder.request(Call::get(holder.path(None, "config"), CONFIG_MAX)).await {
             Ok(stored_config) if Some(&stored_config) == config.as_ref() => return true,
             Ok(_) | Err(CallError::TooLong) => {
                 require_person(&format!(
@@ -103,7 +103,7 @@ impl Spread {
             (Ok(_), Some(config)) => post("config", config).await,
             (created, _) => created,
         };
-        stored.inspect_err(|error| holder.note(error)).is_ok()
+        stored.inspect_err(|error| holder.record_error(error)).is_ok()
     }
 
     /// Reads the signed files that count as lost only because of earlier errors, which may have passed. Returns whether
@@ -154,7 +154,7 @@ impl Spread {
         let stopped = Mutex::new(BTreeSet::new());
         let is_missing = |blob: Blob| !survey.whole.sizes.contains_key(&blob);
         let waits_for_packs =
-            !self.all_answer() && self.head().is_some_and(|head| blobs_of(&head).any(is_missing));
+            !self.all_writable() && self.head().is_some_and(|head| blobs_of(&head).any(is_missing));
 
         for kind in ORDER {
             // Some packs can't be computed before a friend returns.
@@ -218,7 +218,7 @@ impl Spread {
             match sent {
                 Ok(()) => holder.findings().filled.push(blob),
                 Err(error) => {
-                    holder.note(&error);
+                    holder.record_error(&error);
                     stopped.lock().insert(holder.name.clone());
                 }
             }
@@ -240,7 +240,7 @@ impl Holder {
         let what = "acknowledges files and does not keep them";
         self.blame(what.into());
         let reason = format!("{what}. Put another friend in its place in `spread:`");
-        self.findings().trouble = Some((FailureEnds::ByAPerson, reason));
+        self.findings().problem = Some((FailureEnds::ByAPerson, reason));
         false
     }
 
@@ -251,7 +251,7 @@ impl Holder {
             return;
         }
 
-        let checked = self.visit(|mut client| async move {
+        let checked = self.with_client(|mut client| async move {
             for &(kind, name) in survey.whole.sizes.keys() {
                 if kind != BlobKind::Locks
                     && survey.has(self, (kind, name))
@@ -264,7 +264,7 @@ impl Holder {
         });
         match checked.await {
             Ok(()) => self.findings().is_checked = true,
-            Err(error) => self.note(&error),
+            Err(error) => self.record_error(&error),
         }
     }
 }

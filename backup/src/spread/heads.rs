@@ -24,7 +24,7 @@ fn number_of(head: &Head) -> Option<u64> {
 impl Holder {
     /// Reads the friend's head. Returns `None` unless it is signed with `kit`.
     async fn read_head(&self, kit: &Kit) -> Result<Option<Head>, CallError> {
-        self.visit(|mut client| async move {
+        self.with_client(|mut client| async move {
             let key = kit.signer().map_err(VaultClientError::Forged)?.public();
             match client.head(&self.folder, &key).await {
                 Err(VaultClientError::Forged(_) | VaultClientError::Misplaced) => Ok(None),
@@ -72,7 +72,7 @@ impl Spread {
             let head = match Holder::read_head(holder, &holder.access.kit).await {
                 // A friend may have kept the head of a backup that was deleted.
                 Ok(head) => head.filter(|head| number_of(head) > self.record.void_head),
-                Err(error) => return holder.note(&error),
+                Err(error) => return holder.record_error(&error),
             };
 
             let number = head.as_ref().and_then(number_of);
@@ -90,8 +90,9 @@ impl Spread {
 
         if self.head().is_none() {
             // A repository of another kit, or one whose backups were all deleted, must not be created again.
-            let configs =
-                self.members().map(|holder| holder.ask(Call::get(holder.path(None, "config"), CONFIG_MAX)));
+            let configs = self
+                .members()
+                .map(|holder| holder.request(Call::get(holder.path(None, "config"), CONFIG_MAX)));
             let common = most_common(join_all(configs).await.into_iter().flatten());
             self.known.lock().config =
                 common.filter(|(_, count)| *count >= self.needed()).map(|(config, _)| config);
@@ -122,7 +123,7 @@ impl Spread {
             says: StatementBody::Head(Head { spread: None, ..Head::clone(&head) }),
             scope: None,
         };
-        self.kit.signer().and_then(|key| key.sign(&statement)).map_err(SpreadError::bad)
+        self.kit.signer().and_then(|key| key.sign(&statement)).map_err(SpreadError::bad_request)
     }
 
     /// Passes a job's head on to the friends that have all of its files.
@@ -147,10 +148,13 @@ impl Spread {
 
     /// Creates the repository by signing its first head, which has config and key. The files follow by filling. So a
     /// creation that is interrupted leaves no key or config that would disturb the next.
-    #[deprecated = "found=>create_repository"]
-    pub(super) async fn found(&self, config: Vec<u8>) -> Result<(), SpreadError> {
-        let key =
-            self.known.lock().first_key.clone().ok_or_else(|| SpreadError::bad("the key must come first"))?;
+    pub(super) async fn create_repository(&self, config: Vec<u8>) -> Result<(), SpreadError> {
+        let key = self
+            .known
+            .lock()
+            .first_key
+            .clone()
+            .ok_or_else(|| SpreadError::bad_request("the key must come first"))?;
 
         let number = thermidor_host::clock::unix_ms().max(self.record.void_head.map_or(0, |void| void + 1));
         let mut head = Head::of(number, [(BlobKind::Keys, BlobName::of(&key))]);

@@ -1,7 +1,7 @@
 //! One friend of a spread backup during one task: the way to its vault, and what the task has found out about it.
 
 use super::line::{Call, CallError, SILENCE_TIMEOUT, VaultLine};
-use super::share::HEADER;
+use super::share::HEADER_BYTES;
 use crate::recovery_kit::Kit;
 use crate::vault::{
     BlobKind, BlobName, Challenge, DeletionScope, Folder, SignedStatement, Statement, StatementBody, VERSION,
@@ -74,8 +74,7 @@ pub(super) struct Findings {
     /// The files that the friend has acknowledged while it was filled.
     pub filled: Vec<Blob>,
     /// Why the friend takes no shares, as text that follows its name.
-    #[deprecated = "trouble=>problem"]
-    pub trouble: Option<(FailureEnds, String)>,
+    pub problem: Option<(FailureEnds, String)>,
     /// What the friend has lost or changed, as text that follows its name.
     pub fault: Option<String>,
     /// The challenges that were drawn during this task.
@@ -110,7 +109,7 @@ impl Holder {
     pub fn new(name: HomeName, record: HolderRecord, access: HolderAccess, folder: Folder) -> Self {
         let blob = |text: &String| {
             let (kind, name) = text.split_once('/')?;
-            BlobKind::of(kind).zip(BlobName::read(name))
+            BlobKind::of(kind).zip(BlobName::parse(name))
         };
         let mut findings = Findings {
             damaged: record.damaged.iter().filter_map(blob).collect(),
@@ -124,7 +123,7 @@ impl Holder {
                 "accepts no backup until somebody there confirms the recovery of this home with `thermidor friend confirm {}`",
                 access.home
             );
-            findings.trouble = Some((FailureEnds::ByItself, reason));
+            findings.problem = Some((FailureEnds::ByItself, reason));
         }
 
         let line = VaultLine::new(access.at, access.home.clone());
@@ -163,8 +162,7 @@ impl Holder {
     }
 
     /// Records why the friend has not taken something.
-    #[deprecated = "note=>record_error"]
-    pub fn note(&self, error: &CallError) {
+    pub fn record_error(&self, error: &CallError) {
         use FailureEnds::{ByAPerson, ByItself};
         let trouble = match error {
             CallError::Refused(StatusCode::INSUFFICIENT_STORAGE, reason) => (
@@ -180,28 +178,26 @@ impl Holder {
         tracing::info!(friend = %self.name, folder = %self.folder, "a friend of a spread backup {}", trouble.1);
         let mut findings = self.findings();
         findings.is_full |= matches!(error, CallError::Refused(StatusCode::INSUFFICIENT_STORAGE, _));
-        findings.trouble = Some(trouble);
+        findings.problem = Some(trouble);
     }
 
     /// Records whether the friend has responded, and passes the response on.
     fn record_response<T>(&self, response: Result<T, CallError>) -> Result<T, CallError> {
         self.findings().is_silent = matches!(response, Err(CallError::Silent(_)));
         if let Err(error @ CallError::Silent(_)) = &response {
-            self.note(error);
+            self.record_error(error);
         }
         response
     }
 
-    #[deprecated = "ask=>request"]
-    pub async fn ask(&self, call: Call) -> Result<Bytes, CallError> {
+    pub async fn request(&self, call: Call) -> Result<Bytes, CallError> {
         self.busy.fetch_add(1, Ordering::Relaxed);
         let _busy = BusyGuard(&self.busy);
         self.record_response(self.line.request(&call).await)
     }
 
     /// Makes requests beyond restic's protocol.
-    #[deprecated = "visit=>with_client"]
-    pub async fn visit<T, Work: Future<Output = Result<T, VaultClientError>>>(
+    pub async fn with_client<T, Work: Future<Output = Result<T, VaultClientError>>>(
         &self,
         work: impl FnOnce(VaultClient) -> Work,
     ) -> Result<T, CallError> {
@@ -233,7 +229,7 @@ impl Holder {
         names_max: u64,
     ) -> Result<BTreeMap<BlobName, u64>, CallError> {
         let path = self.path(as_of, &format!("{}/", kind.as_str()));
-        let response = match self.ask(Call::get(path, names_max * LISTED_FILE_MAX)).await {
+        let response = match self.request(Call::get(path, names_max * LISTED_FILE_MAX)).await {
             Err(error) if error.is_not_found() => return Ok(BTreeMap::new()),
             response => response,
         };
@@ -241,25 +237,25 @@ impl Holder {
         let parse = |json: Bytes| {
             serde_json::from_slice(&json).map_err(|e| CallError::Silent(format!("an invalid list: {e}")))
         };
-        let listed: Vec<ListedFile> = response.and_then(parse).inspect_err(|error| self.note(error))?;
+        let listed: Vec<ListedFile> =
+            response.and_then(parse).inspect_err(|error| self.record_error(error))?;
         Ok(listed.into_iter().map(|entry| (entry.name, entry.size)).collect())
     }
 
     /// Stores a file, which has a header if it is a share.
     pub async fn store(&self, blob: Blob, (header, content): (Bytes, Bytes)) -> Result<(), CallError> {
-        self.ask(Call::post(self.blob_path(None, blob), (header, content.clone()))).await?;
-        self.has_intact(blob, &content);
+        self.request(Call::post(self.blob_path(None, blob), (header, content.clone()))).await?;
+        self.record_intact(blob, &content);
         Ok(())
     }
 
     /// Records that the friend has just taken or sent this file, or this block of a share. A challenge is drawn while
     /// the home has the content at hand.
-    #[deprecated = "has_intact=>record_intact"]
-    pub fn has_intact(&self, blob: Blob, content: &[u8]) {
+    pub fn record_intact(&self, blob: Blob, content: &[u8]) {
         self.findings().damaged.remove(&blob);
         if let (BlobKind::Data, pack) = blob {
             let challenge =
-                Challenge::about_file(BlobKind::Data, pack, HEADER as u64, content, &mut rand::rng());
+                Challenge::about_file(BlobKind::Data, pack, HEADER_BYTES as u64, content, &mut rand::rng());
             self.findings().challenges.push(challenge);
         }
     }
@@ -279,7 +275,7 @@ impl Holder {
             Statement { version: VERSION, home, vault, generation, number: unix_ms(), folder, says, scope };
 
         let mut refused = 0;
-        self.visit(|mut client| async move {
+        self.with_client(|mut client| async move {
             loop {
                 let signed: Result<SignedStatement, _> =
                     self.access.kit.signer().and_then(|key| key.sign(&statement));

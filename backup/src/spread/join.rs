@@ -3,7 +3,7 @@
 
 use super::fill::ORDER;
 use super::most_common;
-use super::share::{Cut, HEADER, PACK_MAX, Pack};
+use super::share::{Cut, HEADER_BYTES, PACK_MAX, Pack};
 use crate::vault::{BlobKind, BlobName};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -129,7 +129,7 @@ fn needed_folders(folders: &[PathBuf]) -> Result<usize, JoinError> {
     for folder in folders {
         fs::metadata(folder).map_err(io_error_at(folder))?;
         let header = |name: BlobName| {
-            let mut header = [0; HEADER];
+            let mut header = [0; HEADER_BYTES];
             File::open(path_of(folder, BlobKind::Data, name))
                 .and_then(|mut file| file.read_exact(&mut header))
                 .ok()?;
@@ -183,7 +183,7 @@ impl Joined {
                     }
                 }
             }
-            return Some(pack.pieces(0..cut.length));
+            return Some(pack.chunks(0..cut.length));
         }
         None
     }
@@ -205,7 +205,7 @@ fn names(folder: &Path, kind: BlobKind) -> Result<BTreeSet<BlobName>, JoinError>
     let mut names = BTreeSet::new();
     for dir in dirs.iter().filter(|dir| dir.is_dir()) {
         for entry in fs::read_dir(dir).map_err(io_error_at(dir))? {
-            names.extend(entry.map_err(io_error_at(dir))?.file_name().to_str().and_then(BlobName::read));
+            names.extend(entry.map_err(io_error_at(dir))?.file_name().to_str().and_then(BlobName::parse));
         }
     }
     Ok(names)

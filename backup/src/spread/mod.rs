@@ -26,4 +26,4 @@ pub use session::{SpreadError, SpreadSetup};
 pub use task::SpreadServer;
 
 use holder::Blob;
-use session::{Spread, computed, most_common};
+use session::{Spread, most_common, run_blocking};

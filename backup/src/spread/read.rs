@@ -3,8 +3,8 @@
 
 use super::holder::Holder;
 use super::line::{Call, CallError};
-use super::share::{Cut, HEADER, PACK_MAX, Pack, block_from};
-use super::{Blob, Spread, SpreadError, computed, most_common};
+use super::share::{Cut, HEADER_BYTES, PACK_MAX, Pack, block_from};
+use super::{Blob, Spread, SpreadError, most_common, run_blocking};
 use crate::vault::{BlobKind, BlobName};
 use bytes::Bytes;
 use futures::future::join_all;
@@ -18,7 +18,7 @@ const SMALL_FILE_MAX: u64 = 4 << 20;
 impl Holder {
     /// Downloads a file or a part of it. A vault that responds with any error but the file's absence has damaged it.
     async fn fetch(&self, blob: Blob, call: Call) -> Option<Bytes> {
-        match self.ask(call).await {
+        match self.request(call).await {
             Ok(content) => return Some(content),
             Err(CallError::Silent(_)) => {}
             Err(error) if error.is_not_found() => {}
@@ -83,7 +83,7 @@ impl Spread {
         for holder in self.sources(blob) {
             match holder.fetch(blob, Call::get(holder.blob_path(as_of, blob), size_max)).await {
                 Some(content) if BlobName::of(&content) == blob.1 => {
-                    holder.has_intact(blob, &content);
+                    holder.record_intact(blob, &content);
                     return Ok(content);
                 }
                 Some(_) => holder.blame_for(blob),
@@ -105,7 +105,11 @@ impl Spread {
         let mut headers = Vec::new();
         for count in [self.needed(), self.holders.len()] {
             let fetch = |holder| {
-                Holder::fetch(holder, blob, Call::get_range(holder.blob_path(as_of, blob), 0..HEADER as u64))
+                Holder::fetch(
+                    holder,
+                    blob,
+                    Call::get_range(holder.blob_path(as_of, blob), 0..HEADER_BYTES as u64),
+                )
             };
             Self::gather(&mut sources, &mut headers, count, fetch).await;
 
@@ -148,7 +152,7 @@ impl Spread {
         for count in [first_count, self.holders.len()] {
             Self::gather(&mut sources, &mut received, count, fetch).await;
             let blocks = numbered(&received);
-            let joined = computed(move || {
+            let joined = run_blocking(move || {
                 let pack = Pack::join(name, cut, &blocks)?;
                 // If just enough blocks give the right pack, each of them is right.
                 let is_right = |(number, block): &(u8, Bytes)| {
@@ -161,7 +165,7 @@ impl Spread {
             let Some((pack, verdicts)) = joined.await? else { continue };
             for ((holder, block), is_right) in received.iter().zip(verdicts) {
                 if is_right {
-                    holder.has_intact(blob, block);
+                    holder.record_intact(blob, block);
                 } else {
                     holder.blame_for(blob);
                 }
@@ -187,9 +191,9 @@ impl Spread {
                 return Ok(chunks);
             }
             // Only all shares show who is wrong.
-            return Ok(self.read_pack_from(self.holders.len(), as_of, name).await?.pieces(range));
+            return Ok(self.read_pack_from(self.holders.len(), as_of, name).await?.chunks(range));
         }
-        Ok(self.read_pack(as_of, name).await?.pieces(range))
+        Ok(self.read_pack(as_of, name).await?.chunks(range))
     }
 
     /// A part of one data block; `None` if the friends disagree. If just enough answer, only restic can check it.
@@ -202,7 +206,7 @@ impl Spread {
     ) -> Result<Option<Bytes>, SpreadError> {
         let blob = (BlobKind::Data, name);
         let needed = self.needed();
-        let in_file = &(part.start + HEADER as u64..part.end + HEADER as u64);
+        let in_file = &(part.start + HEADER_BYTES as u64..part.end + HEADER_BYTES as u64);
         let fetch = |holder| async move {
             let call = Call::get_range(Holder::blob_path(holder, as_of, blob), in_file.clone());
             holder.fetch(blob, call).await.filter(|chunk| chunk.len() as u64 == in_file.end - in_file.start)
@@ -215,7 +219,7 @@ impl Spread {
         Self::gather(&mut sources, &mut received, self.quorum(), fetch).await;
 
         let chunks = numbered(&received);
-        computed(move || {
+        run_blocking(move || {
             let (known, spare) = chunks.split_at_checked(needed)?;
             let all_agree = spare.iter().all(|(other, chunk)| block_from(known, *other) == *chunk);
             all_agree.then(|| block_from(known, number))

@@ -3,7 +3,7 @@
 use super::heads::CONFIG_MAX;
 use super::share::PACK_MAX;
 use super::{Blob, Spread, SpreadError};
-use crate::vault::download::{ByteRange, V2, wanted};
+use crate::vault::download::{ByteRange, V2, requested_range};
 use crate::vault::request_path::{self, Endpoint, RequestPath, Resource, View};
 use crate::vault::verification::{VerifyReply, VerifyRequest};
 use crate::vault::{BlobKind, Folder, SignedStatement, Statement, StatementBody};
@@ -94,7 +94,7 @@ fn empty_reply() -> Reply {
 }
 
 fn json(value: &impl serde::Serialize) -> Result<Reply, SpreadError> {
-    Ok(reply(StatusCode::OK, vec![serde_json::to_vec(value).map_err(SpreadError::bad)?.into()]))
+    Ok(reply(StatusCode::OK, vec![serde_json::to_vec(value).map_err(SpreadError::bad_request)?.into()]))
 }
 
 fn error_reply(error: SpreadError) -> Reply {
@@ -112,22 +112,22 @@ async fn read_body(mut body: Incoming, length_max: u64) -> Result<Vec<u8>, Sprea
         body.size_hint().lower().min(length_max) as usize + usize::from(u8::MAX),
     );
     while let Some(frame) = body.frame().await {
-        content.extend_from_slice(&frame.map_err(SpreadError::bad)?.into_data().unwrap_or_default());
+        content.extend_from_slice(&frame.map_err(SpreadError::bad_request)?.into_data().unwrap_or_default());
         if content.len() as u64 > length_max {
-            return Err(SpreadError::bad("the body is too long"));
+            return Err(SpreadError::bad_request("the body is too long"));
         }
     }
     Ok(content)
 }
 
 async fn read_json<T: DeserializeOwned>(body: Incoming) -> Result<T, SpreadError> {
-    serde_json::from_slice(&read_body(body, PACK_MAX).await?).map_err(SpreadError::bad)
+    serde_json::from_slice(&read_body(body, PACK_MAX).await?).map_err(SpreadError::bad_request)
 }
 
 impl Spread {
     async fn handle(&self, request: Request<Incoming>) -> Result<Reply, SpreadError> {
         let (parts, body) = request.into_parts();
-        match request_path::read(parts.uri.path()) {
+        match request_path::parse(parts.uri.path()) {
             Some(RequestPath::Restic(folder, view, resource)) if folder == self.folder => {
                 let as_of = if let View::AsOf(ms) = view { Some(ms / 1000) } else { None };
                 self.handle_restic(as_of, resource, &parts, body).await
@@ -177,13 +177,13 @@ impl Spread {
                 Ok(empty_reply())
             }
             (Resource::Config, &Method::POST, None) if self.known.lock().config.is_none() => {
-                self.found(read_body(body, CONFIG_MAX).await?).await?;
+                self.create_repository(read_body(body, CONFIG_MAX).await?).await?;
                 Ok(empty_reply())
             }
             (Resource::Blob(kind, name), &Method::POST, None) => {
                 // Only packs need a permit, so that a lock can be renewed while they hold all.
                 let _permit = match kind {
-                    BlobKind::Data => Some(self.uploads.acquire().await.map_err(SpreadError::bad)?),
+                    BlobKind::Data => Some(self.uploads.acquire().await.map_err(SpreadError::bad_request)?),
                     _ => None,
                 };
                 self.store((kind, name), read_body(body, PACK_MAX).await?).await?;
@@ -213,7 +213,7 @@ impl Spread {
         }
 
         let outside = |e| SpreadError::Refused(StatusCode::RANGE_NOT_SATISFIABLE, format!("{e}"));
-        let (status, from, to) = match wanted(&parts.headers, size).map_err(outside)? {
+        let (status, from, to) = match requested_range(&parts.headers, size).map_err(outside)? {
             ByteRange::All => (StatusCode::OK, 0, size),
             ByteRange::Part(from, to) => (StatusCode::PARTIAL_CONTENT, from, to),
         };
@@ -222,14 +222,15 @@ impl Spread {
             WantedFile::Whole(content) => reply(status, vec![content.slice(from as usize..to as usize)]),
             WantedFile::Pack(as_of, name) => {
                 let permit =
-                    Arc::new(self.downloads.clone().acquire_owned().await.map_err(SpreadError::bad)?);
+                    Arc::new(self.downloads.clone().acquire_owned().await.map_err(SpreadError::bad_request)?);
                 let held = |bytes| Bytes::from_owner(PackChunk { bytes, _permit: permit.clone() });
                 reply(status, self.read_range(as_of, name, from..to).await?.into_iter().map(held).collect())
             }
         };
 
         if status == StatusCode::PARTIAL_CONTENT {
-            let range = format!("bytes {from}-{}/{size}", to - 1).parse().map_err(SpreadError::bad)?;
+            let range =
+                format!("bytes {from}-{}/{size}", to - 1).parse().map_err(SpreadError::bad_request)?;
             reply.headers_mut().insert(header::CONTENT_RANGE, range);
         }
         Ok(reply)
@@ -246,11 +247,11 @@ impl Spread {
             (Endpoint::Head | Endpoint::Deletions, &Method::POST) => {
                 let signed: SignedStatement = read_json(body).await?;
                 let opened = self.kit.signer().and_then(|key| key.public().verify(&signed));
-                let Statement { number, says, scope, .. } = opened.map_err(SpreadError::bad)?;
+                let Statement { number, says, scope, .. } = opened.map_err(SpreadError::bad_request)?;
                 match says {
                     StatementBody::Head(head) => self.accept_head(number, head).await?,
                     StatementBody::Delete(named) => self.delete(named, scope).await?,
-                    _ => return Err(SpreadError::bad("this statement is for a single vault")),
+                    _ => return Err(SpreadError::bad_request("this statement is for a single vault")),
                 }
                 Ok(empty_reply())
             }
@@ -271,7 +272,7 @@ impl Spread {
     async fn with_date(&self, mut reply: Reply) -> Reply {
         let answering = self.members().filter(|holder| !holder.findings().is_silent);
         let clocks = answering.map(|holder| {
-            holder.visit(|mut client| async move { client.capacity().await.map(|_| client.clock()) })
+            holder.with_client(|mut client| async move { client.capacity().await.map(|_| client.clock()) })
         });
         let mut clocks: Vec<u64> = join_all(clocks).await.into_iter().flatten().flatten().collect();
         clocks.sort_unstable();

@@ -39,8 +39,7 @@ pub enum SpreadError {
 }
 
 impl SpreadError {
-    #[deprecated = "bad=>bad_request"]
-    pub(super) fn bad(reason: impl ToString) -> Self {
+    pub(super) fn bad_request(reason: impl ToString) -> Self {
         Self::Refused(StatusCode::BAD_REQUEST, reason.to_string())
     }
 
@@ -138,15 +137,14 @@ impl Spread {
         self.holders.iter().filter(|holder| !holder.record.is_former)
     }
 
-    #[deprecated = "all_answer=>all_writable"]
-    pub fn all_answer(&self) -> bool {
+    pub fn all_writable(&self) -> bool {
         self.unreached.is_empty() && self.members().all(Holder::is_writable)
     }
 
     /// The error when fewer than `count` friends can do something, with the reason of each that can't.
     pub fn too_few(&self, what: &str, count: usize) -> SpreadError {
         let describe = |holder: &Holder| {
-            let problem = holder.findings().trouble.clone().map(|(_, reason)| reason);
+            let problem = holder.findings().problem.clone().map(|(_, reason)| reason);
             let has_damage = !holder.findings().damaged.is_empty();
             let is_behind = has_damage || holder.findings().head != self.head_number();
             let reason = problem.or_else(|| is_behind.then(|| "is not filled yet".into()))?;
@@ -161,8 +159,7 @@ impl Spread {
 }
 
 /// Runs coding and hashing outside of the async threads.
-#[deprecated = "computed=>run_blocking"]
-pub(super) async fn computed<T: Send + 'static>(
+pub(super) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, SpreadError> {
     let failed =

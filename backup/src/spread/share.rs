@@ -10,8 +10,8 @@
 
 use super::coding::interpolate;
 use crate::vault::BlobName;
-use crate::vault::spread_format::FIELDS;
-pub use crate::vault::spread_format::HEADER;
+use crate::vault::spread_format::FIELDS_BYTES;
+pub use crate::vault::spread_format::HEADER_BYTES;
 use bytes::Bytes;
 use ring::digest::{Context, SHA256};
 use std::ops::Range;
@@ -35,14 +35,14 @@ pub struct Cut {
 impl Cut {
     /// The cut and the share's number that a header states.
     pub fn of_header(header: &[u8]) -> Option<(Self, u8)> {
-        let fields = header.get(..FIELDS)?;
+        let fields = header.get(..FIELDS_BYTES)?;
         let cut = Self { needed: fields[17], length: u64::from_be_bytes(fields[24..].try_into().ok()?) };
         let is_valid = cut.needed > 0 && (1..=PACK_MAX).contains(&cut.length);
         (is_valid && cut.fields(fields[18]) == fields).then_some((cut, fields[18]))
     }
 
-    fn fields(self, number: u8) -> [u8; FIELDS] {
-        let mut fields = [0; FIELDS];
+    fn fields(self, number: u8) -> [u8; FIELDS_BYTES] {
+        let mut fields = [0; FIELDS_BYTES];
         fields[..16].copy_from_slice(MAGIC);
         fields[16..19].copy_from_slice(&[VERSION, self.needed, number]);
         fields[24..].copy_from_slice(&self.length.to_be_bytes());
@@ -55,7 +55,7 @@ impl Cut {
     }
 
     pub fn share_length(self) -> u64 {
-        HEADER as u64 + self.block_length()
+        HEADER_BYTES as u64 + self.block_length()
     }
 
     /// The data blocks in which a range of the pack lies, each with its part of the range.
@@ -71,7 +71,7 @@ impl Cut {
     /// The block in a share's file, if its size and its header are those of that share.
     pub fn block_of(self, number: u8, file: &Bytes) -> Option<Bytes> {
         let fits = file.len() as u64 == self.share_length() && Self::of_header(file) == Some((self, number));
-        fits.then(|| file.slice(HEADER..))
+        fits.then(|| file.slice(HEADER_BYTES..))
     }
 }
 
@@ -107,16 +107,15 @@ impl Pack {
     /// it was joined from.
     fn verified(self, name: BlobName) -> Option<Self> {
         let mut hash = Context::new(&SHA256);
-        for chunk in self.pieces(0..self.cut.length) {
+        for chunk in self.chunks(0..self.cut.length) {
             hash.update(&chunk);
         }
-        let is_padded = self.pieces(self.cut.length..u64::MAX).concat().iter().all(|byte| *byte == 0);
-        (self.cut.length > 0 && is_padded && BlobName::digest(hash.finish()) == name).then_some(self)
+        let is_padded = self.chunks(self.cut.length..u64::MAX).concat().iter().all(|byte| *byte == 0);
+        (self.cut.length > 0 && is_padded && BlobName::from_digest(hash.finish()) == name).then_some(self)
     }
 
     /// A range of the pack.
-    #[deprecated = "pieces=>chunks"]
-    pub fn pieces(&self, range: Range<u64>) -> Vec<Bytes> {
+    pub fn chunks(&self, range: Range<u64>) -> Vec<Bytes> {
         let chunk = |(number, part): (u8, Range<u64>)| {
             self.blocks[usize::from(number)].1.slice(part.start as usize..part.end as usize)
         };
@@ -170,7 +169,7 @@ mod tests {
             let mut blocks = right.clone();
             wrong.iter().for_each(|at| blocks[*at].1 = vec![7; 34].into());
             let joined = Pack::join(name, pack.cut, &blocks).unwrap();
-            assert_eq!(joined.pieces(30..70).concat(), content[30..70], "{wrong:?}");
+            assert_eq!(joined.chunks(30..70).concat(), content[30..70], "{wrong:?}");
         }
 
         let mut padded = right[..3].to_vec();

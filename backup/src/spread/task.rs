@@ -9,7 +9,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-use thermidor_model::backup::{BackupFailure, BackupRecord, DOUBTS_MAX, FailureEnds};
+use thermidor_model::backup::{BackupFailure, BackupRecord, DOUBTFUL_PACKS_MAX, FailureEnds};
 use thermidor_model::name::UnixMs;
 use thermidor_model::spread::{HolderRecord, SpreadRecord};
 use tokio::net::TcpListener;
@@ -53,7 +53,7 @@ impl SpreadServer {
     /// Fails unless all friends answer, which a deletion requires.
     pub fn ensure_all_answer(&self) -> Result<(), SpreadError> {
         let all = self.spread.record.present_holders().count();
-        if self.spread.all_answer() { Ok(()) } else { Err(self.spread.too_few("deleting", all)) }
+        if self.spread.all_writable() { Ok(()) } else { Err(self.spread.too_few("deleting", all)) }
     }
 
     /// A repair deletes what it can't read, so it also waits for the former friends that may have the missing shares.
@@ -87,7 +87,7 @@ impl SpreadServer {
     /// pruning waits for it. A full friend is not waited for, since only pruning makes room there.
     pub fn may_prune(&self) -> bool {
         let agrees = |holder: &Holder| holder.takes_new_files() || holder.findings().is_full;
-        self.spread.all_answer() && self.spread.members().all(agrees)
+        self.spread.all_writable() && self.spread.members().all(agrees)
     }
 
     /// Whether the friends show more than one key now.
@@ -120,15 +120,15 @@ impl SpreadServer {
 
         // What looks lost may be with a friend that is away, and then no repair must be suggested.
         if let Some(failure) = &mut record.failure
-            && failure.passes == FailureEnds::ByAPerson
-            && !self.spread.all_answer()
+            && failure.ends == FailureEnds::ByAPerson
+            && !self.spread.all_writable()
             && self.spread.survey().await.is_ok_and(|survey| self.spread.losses_tolerated(&survey) < Some(0))
         {
-            failure.passes = FailureEnds::ByItself;
-            failure.why = self.spread.too_few("a part of the backup", self.spread.needed()).to_string();
+            failure.ends = FailureEnds::ByItself;
+            failure.error = self.spread.too_few("a part of the backup", self.spread.needed()).to_string();
         }
 
-        self.recorded(record, now()).await
+        self.with_findings(record, now()).await
     }
 
     /// Fills the friends for `slice` at most. If too few answer, the backup has not failed: their records show it.
@@ -143,7 +143,7 @@ impl SpreadServer {
             false
         });
 
-        let mut record = self.recorded(previous.clone(), now()).await;
+        let mut record = self.with_findings(previous.clone(), now()).await;
         if let Some(spread) = &mut record.spread {
             spread.is_filling = is_filling;
         }
@@ -156,29 +156,28 @@ impl SpreadServer {
 
         let mut record = previous.clone();
         // Enough friends answer again.
-        record.failure.take_if(|failure| failure.passes == FailureEnds::ByItself);
-        let asked = record.asked.get_or_insert_default();
+        record.failure.take_if(|failure| failure.ends == FailureEnds::ByItself);
+        let asked = record.challenges.get_or_insert_default();
         asked.at = now();
         asked.ranges += ranges;
         asked.kept += kept;
 
-        self.recorded(record, now()).await
+        self.with_findings(record, now()).await
     }
 
     /// Adds to a record what the friends have now, and what this task has found out about them.
-    #[deprecated = "recorded=>with_findings"]
-    pub async fn recorded(&self, record: BackupRecord, now: UnixMs) -> BackupRecord {
+    pub async fn with_findings(&self, record: BackupRecord, now: UnixMs) -> BackupRecord {
         let spread = &self.spread;
         // If too few friends answer, each of them has recorded why.
         let survey = spread.survey().await.ok();
 
-        let mut spread_record = SpreadRecord { looked: now, is_filling: false, ..spread.record.clone() };
+        let mut spread_record = SpreadRecord { checked_ms: now, is_filling: false, ..spread.record.clone() };
         spread_record.head = spread_record.head.max(spread.head_number());
 
         for (name, (ends, reason)) in &spread.unreached {
             if let Some(holder) = spread_record.holders.get_mut(name) {
-                holder.trouble =
-                    Some(BackupFailure::next(holder.trouble.as_ref(), now, *ends, reason.clone()));
+                holder.failure =
+                    Some(BackupFailure::next(holder.failure.as_ref(), now, *ends, reason.clone()));
                 holder.is_away = true;
             }
         }
@@ -191,7 +190,7 @@ impl SpreadServer {
         }
 
         let answering = spread_record.present_holders().filter(|(_, holder)| !holder.is_away).count();
-        spread_record.bears = match &survey {
+        spread_record.tolerable_losses = match &survey {
             Some(survey) => spread.losses_tolerated(survey),
             None => spread_record.head.map(|_| (answering as i16 - spread.needed() as i16).min(-1)),
         };
@@ -217,7 +216,7 @@ impl Spread {
         let shown = survey.filter(|survey| survey.listed.contains_key(&holder.name));
 
         if let Some(survey) = shown {
-            record.lacks = survey.lacking(holder).count() as u64;
+            record.missing_files = survey.lacking(holder).count() as u64;
             let matters = |blob: &_| survey.whole.sizes.contains_key(blob) || is_in(head.as_deref(), *blob);
             holder.findings().damaged.retain(matters);
             record.head = holder.findings().head;
@@ -226,17 +225,17 @@ impl Spread {
         let findings = holder.findings();
         record.is_away = findings.is_silent;
         let damaged = findings.damaged.iter().map(|(kind, name)| format!("{}/{name}", kind.as_str()));
-        record.damaged = damaged.take(DOUBTS_MAX).collect();
+        record.damaged = damaged.take(DOUBTFUL_PACKS_MAX).collect();
         // Damaged files for which the record has no room must be found again.
-        record.is_checked = findings.is_checked && (1..=DOUBTS_MAX).contains(&findings.damaged.len());
+        record.is_checked = findings.is_checked && (1..=DOUBTFUL_PACKS_MAX).contains(&findings.damaged.len());
         record.unanswered_since = findings.evades_challenges.then(|| record.unanswered_since.unwrap_or(now));
         record.fault = findings.fault.clone().map(|fault| (now, fault)).or(record.fault);
-        record.trouble = match findings.trouble.clone() {
-            Some((ends, reason)) => Some(BackupFailure::next(record.trouble.as_ref(), now, ends, reason)),
+        record.failure = match findings.problem.clone() {
+            Some((ends, reason)) => Some(BackupFailure::next(record.failure.as_ref(), now, ends, reason)),
             // A task that sends nothing can't tell whether a full vault has room again.
             None => record
-                .trouble
-                .filter(|trouble| trouble.passes == FailureEnds::ByAPerson && !findings.is_in_step),
+                .failure
+                .filter(|trouble| trouble.ends == FailureEnds::ByAPerson && !findings.is_in_step),
         };
         record
     }

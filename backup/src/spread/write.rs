@@ -4,7 +4,7 @@
 use super::holder::Holder;
 use super::line::{Call, CallError};
 use super::share::Pack;
-use super::{Blob, Spread, SpreadError, computed};
+use super::{Blob, Spread, SpreadError, run_blocking};
 use crate::vault::{BlobKind, BlobName};
 use bytes::Bytes;
 use futures::future::join_all;
@@ -24,7 +24,9 @@ impl Content {
             Self::Pack(pack) => {
                 let pack = pack.clone();
                 let number = to.record.number;
-                computed(move || pack.share(number)).await.map_err(|e| CallError::Silent(e.to_string()))?
+                run_blocking(move || pack.share(number))
+                    .await
+                    .map_err(|e| CallError::Silent(e.to_string()))?
             }
         };
         to.store(blob, parts).await
@@ -46,12 +48,12 @@ impl Spread {
 
     pub(super) async fn store(&self, blob @ (kind, name): Blob, content: Vec<u8>) -> Result<(), SpreadError> {
         let needed = self.record.needed;
-        let checked = computed(move || match kind {
+        let checked = run_blocking(move || match kind {
             BlobKind::Data => Pack::new(name, content, needed).map(Content::Pack),
             _ => (BlobName::of(&content) == name).then(|| Content::Whole(content.into())),
         });
         let content =
-            checked.await?.ok_or_else(|| SpreadError::bad("the content does not match its name"))?;
+            checked.await?.ok_or_else(|| SpreadError::bad_request("the content does not match its name"))?;
 
         {
             let mut known = self.known.lock();
@@ -76,8 +78,9 @@ impl Spread {
     /// Removes a lock at the friends. A lock that remains at a few of them is not seen, and their vaults remove it.
     pub(super) async fn unlock(&self, lock: BlobName) {
         let remove = |holder| async move {
-            match Holder::ask(holder, Call::delete(holder.blob_path(None, (BlobKind::Locks, lock)))).await {
-                Err(error) if !error.is_not_found() => holder.note(&error),
+            match Holder::request(holder, Call::delete(holder.blob_path(None, (BlobKind::Locks, lock)))).await
+            {
+                Err(error) if !error.is_not_found() => holder.record_error(&error),
                 _ => {}
             }
         };
@@ -102,7 +105,7 @@ impl Spread {
             .filter_map(|(holder, result)| Some((holder, result.err()?)))
             .collect();
         for (holder, error) in &failed {
-            holder.note(error);
+            holder.record_error(error);
         }
         if targets.len() - failed.len() >= count {
             for (holder, _) in &failed {

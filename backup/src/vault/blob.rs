@@ -41,8 +41,7 @@ impl BlobKind {
 pub struct BlobName([u8; 32]);
 
 impl BlobName {
-    #[deprecated = "read=>parse"]
-    pub fn read(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         // Upper case is refused, so that a blob has only one name.
         if text.bytes().any(|digit| digit.is_ascii_uppercase()) {
             return None;
@@ -51,7 +50,7 @@ impl BlobName {
     }
 
     pub fn of(content: &[u8]) -> Self {
-        Self::digest(ring::digest::digest(&ring::digest::SHA256, content))
+        Self::from_digest(ring::digest::digest(&ring::digest::SHA256, content))
     }
 
     pub(crate) fn as_bytes(&self) -> &[u8; 32] {
@@ -63,8 +62,7 @@ impl BlobName {
         self.to_string()[..8].to_owned()
     }
 
-    #[deprecated = "digest=>from_digest"]
-    pub(crate) fn digest(digest: ring::digest::Digest) -> Self {
+    pub(crate) fn from_digest(digest: ring::digest::Digest) -> Self {
         let mut name = [0; 32];
         name.copy_from_slice(digest.as_ref());
         Self(name)
@@ -92,7 +90,7 @@ impl From<BlobName> for String {
 impl TryFrom<String> for BlobName {
     type Error = &'static str;
     fn try_from(text: String) -> Result<Self, &'static str> {
-        Self::read(&text).ok_or("a blob's name is 64 lower hexadecimal digits")
+        Self::parse(&text).ok_or("a blob's name is 64 lower hexadecimal digits")
     }
 }
 

@@ -258,7 +258,7 @@ impl Drop for TemporaryFile {
 fn list_dir(dir: &Path, visit: &mut dyn FnMut(BlobName, FileInfo) -> io::Result<()>) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
-        let Some(name) = entry.file_name().to_str().and_then(BlobName::read) else { continue };
+        let Some(name) = entry.file_name().to_str().and_then(BlobName::parse) else { continue };
         match entry.metadata() {
             Ok(metadata) if metadata.is_file() => visit(name, file_info_of(&metadata))?,
             Ok(_) => {}

@@ -14,8 +14,7 @@ pub const RANGE_MAX: u64 = 1 << 20;
 
 /// The part of a challenge that is sent to the vault.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[deprecated = "Question=>ChallengeRequest"]
-pub struct Question {
+pub struct ChallengeRequest {
     pub kind: BlobKind,
     pub name: BlobName,
     /// Start of the range, in bytes.
@@ -28,16 +27,15 @@ pub struct Question {
 
 /// The response to a challenge: BLAKE3 of the range, keyed with the nonce.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[deprecated = "Answer=>ChallengeResponse"]
-pub struct Answer {
+pub struct ChallengeResponse {
     pub hash: [u8; 32],
 }
 
 /// A request with the response that the home has computed. Each challenge is used once.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Challenge {
-    pub question: Question,
-    answer: Answer,
+    pub question: ChallengeRequest,
+    answer: ChallengeResponse,
 }
 
 /// The result of a challenge.
@@ -66,15 +64,15 @@ impl Challenge {
         random: &mut impl Rng,
     ) -> Self {
         let (offset, length) = random_range(content.len() as u64, random);
-        let question = Question { kind, name, offset: start + offset, length, nonce: random.random() };
+        let question =
+            ChallengeRequest { kind, name, offset: start + offset, length, nonce: random.random() };
         let range = &content[offset as usize..(offset + length) as usize];
-        let answer = Answer { hash: *blake3::keyed_hash(&question.nonce, range).as_bytes() };
+        let answer = ChallengeResponse { hash: *blake3::keyed_hash(&question.nonce, range).as_bytes() };
         Self { question, answer }
     }
 
     /// Judges the vault's response. An error in `result` means that the vault refused or was unreachable.
-    #[deprecated = "check_answer=>check_response"]
-    pub fn check_answer(&self, result: Result<Answer, impl std::fmt::Display>) -> Outcome {
+    pub fn check_response(&self, result: Result<ChallengeResponse, impl std::fmt::Display>) -> Outcome {
         match result {
             Ok(answer) if answer == self.answer => Outcome::Kept,
             Ok(_) => Outcome::Wrong(self.question.name),
@@ -92,7 +90,7 @@ fn random_range(size: u64, random: &mut impl Rng) -> (u64, u64) {
 /// Makes a challenge while a blob passes in chunks. The range is chosen beforehand, so nothing of the blob has to be
 /// kept.
 pub(crate) struct ChallengeBuilder {
-    question: Question,
+    question: ChallengeRequest,
     answer: blake3::Hasher,
     /// Hashes the whole blob. `None` if somebody else compares the blob with its name.
     whole: Option<Context>,
@@ -104,7 +102,7 @@ impl ChallengeBuilder {
     /// Starts with the expected name and size of the blob.
     pub(crate) fn begin(kind: BlobKind, name: BlobName, size: u64, random: &mut impl Rng) -> Self {
         let (offset, length) = random_range(size, random);
-        let question = Question { kind, name, offset, length, nonce: random.random() };
+        let question = ChallengeRequest { kind, name, offset, length, nonce: random.random() };
         let answer = blake3::Hasher::new_keyed(&question.nonce);
         Self { question, answer, whole: Some(Context::new(&SHA256)), size, seen: 0 }
     }
@@ -116,7 +114,7 @@ impl ChallengeBuilder {
 
     /// Adds the next chunk. Returns whether the blob is complete.
     pub(crate) fn update(&mut self, chunk: &[u8]) -> bool {
-        let Question { offset, length, .. } = self.question;
+        let ChallengeRequest { offset, length, .. } = self.question;
         let within = |at: u64| at.saturating_sub(self.seen).min(chunk.len() as u64) as usize;
         self.answer.update(&chunk[within(offset)..within(offset + length)]);
         if let Some(whole) = &mut self.whole {
@@ -128,21 +126,20 @@ impl ChallengeBuilder {
 
     /// Returns the challenge, unless the blob was incomplete or was found not to match its name.
     pub(crate) fn end(self) -> Option<Challenge> {
-        let hash = self.whole.map(|whole| BlobName::digest(whole.finish()));
+        let hash = self.whole.map(|whole| BlobName::from_digest(whole.finish()));
         let is_right = self.seen == self.size && hash.is_none_or(|hash| hash == self.question.name);
-        let answer = Answer { hash: *self.answer.finalize().as_bytes() };
+        let answer = ChallengeResponse { hash: *self.answer.finalize().as_bytes() };
         is_right.then_some(Challenge { question: self.question, answer })
     }
 }
 
 impl FriendSpace {
     /// Computes the response to a challenge from the blob on the disk.
-    #[deprecated = "answer=>respond_to_challenge"]
-    pub fn answer(
+    pub fn respond_to_challenge(
         &self,
         folder: &super::request_path::Folder,
-        question: &Question,
-    ) -> Result<Answer, Refusal> {
+        question: &ChallengeRequest,
+    ) -> Result<ChallengeResponse, Refusal> {
         if question.length > RANGE_MAX {
             return Err(Refusal::TooLong);
         }
@@ -156,7 +153,7 @@ impl FriendSpace {
 
         let mut range = vec![0; question.length as usize];
         file.read_exact_at(&mut range, question.offset)?;
-        Ok(Answer { hash: *blake3::keyed_hash(&question.nonce, &range).as_bytes() })
+        Ok(ChallengeResponse { hash: *blake3::keyed_hash(&question.nonce, &range).as_bytes() })
     }
 }
 
@@ -179,10 +176,10 @@ mod tests {
                 assert!(is_whole);
 
                 let challenge = builder.end().unwrap();
-                let Question { offset, length, nonce, .. } = challenge.question;
+                let ChallengeRequest { offset, length, nonce, .. } = challenge.question;
                 let range = &content[offset as usize..][..length as usize];
-                let right = Answer { hash: *blake3::keyed_hash(&nonce, range).as_bytes() };
-                assert_eq!(challenge.check_answer(Ok::<_, &str>(right)), Outcome::Kept);
+                let right = ChallengeResponse { hash: *blake3::keyed_hash(&nonce, range).as_bytes() };
+                assert_eq!(challenge.check_response(Ok::<_, &str>(right)), Outcome::Kept);
             }
 
             // The blob is cut short, is too long, or has other content than its name says.
@@ -212,16 +209,16 @@ mod tests {
             assert!(question.length >= size.min(64));
 
             let range = &content[question.offset as usize..][..question.length as usize];
-            let right = Answer { hash: *blake3::keyed_hash(&question.nonce, range).as_bytes() };
-            assert_eq!(challenge.check_answer(Ok::<_, &str>(right.clone())), Outcome::Kept);
+            let right = ChallengeResponse { hash: *blake3::keyed_hash(&question.nonce, range).as_bytes() };
+            assert_eq!(challenge.check_response(Ok::<_, &str>(right.clone())), Outcome::Kept);
 
             let mut wrong = right;
             wrong.hash[0] ^= 1;
-            assert_eq!(challenge.check_answer(Ok::<_, &str>(wrong)), Outcome::Wrong(question.name));
+            assert_eq!(challenge.check_response(Ok::<_, &str>(wrong)), Outcome::Wrong(question.name));
 
             let reason = "404".to_owned();
             let unanswered = Outcome::Unanswered(question.name, reason.clone());
-            assert_eq!(challenge.check_answer(Err(reason)), unanswered);
+            assert_eq!(challenge.check_response(Err(reason)), unanswered);
         }
     }
 }

@@ -4,7 +4,7 @@
 
 use super::blob::{BlobKind, BlobName};
 use super::capacity::Capacity;
-use super::challenge::{Answer, Challenge, Outcome};
+use super::challenge::{Challenge, ChallengeResponse, Outcome};
 use super::download::V2;
 use super::head::Head;
 use super::kit_announcement::Announcement;
@@ -327,8 +327,7 @@ impl VaultClient {
     }
 
     /// Requests that the friend hold this home's mail. The vault refuses with 403 if the friend has not agreed.
-    #[deprecated = "ask_to_hold=>request_hold"]
-    pub async fn ask_to_hold(&mut self, request: &HoldRequest) -> Result<HoldOffer, VaultClientError> {
+    pub async fn request_hold(&mut self, request: &HoldRequest) -> Result<HoldOffer, VaultClientError> {
         from_json(
             &self.request(Method::POST, &endpoint_path("mail", &Folder::ROOT), to_json(request)?).await?,
         )
@@ -343,9 +342,9 @@ impl VaultClient {
     ) -> Result<Outcome, VaultClientError> {
         let question = to_json(&challenge.question)?;
         let result = self.request(Method::POST, &endpoint_path("challenge", folder), question).await;
-        match result.and_then(|response| from_json::<Answer>(&response)) {
+        match result.and_then(|response| from_json::<ChallengeResponse>(&response)) {
             Err(e) if !e.is_from_vault() => Err(e),
-            result => Ok(challenge.check_answer(result)),
+            result => Ok(challenge.check_response(result)),
         }
     }
 
@@ -383,7 +382,7 @@ impl VaultClient {
                 return Ok(false);
             }
         }
-        Ok(BlobName::digest(hasher.finish()) == name)
+        Ok(BlobName::from_digest(hasher.finish()) == name)
     }
 
     async fn request(

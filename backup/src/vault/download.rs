@@ -13,7 +13,7 @@ use hyper::{HeaderMap, Response, StatusCode, header};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
-use thermidor_transport::pacer::pause;
+use thermidor_transport::pacer::sleep_unless_zero;
 use tokio::sync::mpsc;
 
 /// How many bytes of a blob are read and sent at once. Each chunk goes to another thread and back, so small chunks
@@ -39,8 +39,7 @@ pub(crate) enum ByteRange {
 }
 
 /// Parses `Range`. Anything but one range of bytes is ignored, as HTTP demands.
-#[deprecated = "wanted=>requested_range"]
-pub(crate) fn wanted(headers: &HeaderMap, size: u64) -> Result<ByteRange, Refusal> {
+pub(crate) fn requested_range(headers: &HeaderMap, size: u64) -> Result<ByteRange, Refusal> {
     let given = headers.get(header::RANGE).and_then(|v| v.to_str().ok());
     let Some((from, to)) = given.and_then(|v| v.strip_prefix("bytes=")).and_then(|v| v.split_once('-'))
     else {
@@ -86,7 +85,7 @@ pub(super) async fn item(
         return response.body(Body::default()).map_err(|e| Refusal::Io(io::Error::other(e)));
     }
 
-    let (response, from, to) = match wanted(headers, info.size)? {
+    let (response, from, to) = match requested_range(headers, info.size)? {
         ByteRange::All => (response, 0, info.size),
         ByteRange::Part(from, to) => {
             let range = format!("bytes {from}-{}/{}", to - 1, info.size);
@@ -106,7 +105,7 @@ pub(super) async fn item(
             let length = CHUNK_SIZE.min(usize::try_from(to - at).unwrap_or(CHUNK_SIZE));
             let read = tokio::task::spawn_blocking(move || read_chunk(&file, at, length));
             let chunk = read.await.map_err(io::Error::other)??;
-            pause(space.download_delay(length)).await;
+            sleep_unless_zero(space.download_delay(length)).await;
             Ok::<_, io::Error>(Some((Frame::data(chunk), at + length as u64)))
         }
     });
@@ -209,7 +208,7 @@ mod tests {
         let parse = |range: &str| {
             let mut headers = HeaderMap::new();
             headers.insert(header::RANGE, range.parse().unwrap());
-            wanted(&headers, 100).map_err(|e| e.status().as_u16())
+            requested_range(&headers, 100).map_err(|e| e.status().as_u16())
         };
 
         assert_eq!(parse("bytes=0-"), Ok(ByteRange::Part(0, 100)));
@@ -226,8 +225,8 @@ mod tests {
             assert_eq!(parse(none), Ok(ByteRange::All), "{none}");
         }
 
-        assert_eq!(wanted(&HeaderMap::new(), 0).unwrap(), ByteRange::All);
+        assert_eq!(requested_range(&HeaderMap::new(), 0).unwrap(), ByteRange::All);
         let last_byte = HeaderMap::from_iter([(header::RANGE, header::HeaderValue::from_static("bytes=-1"))]);
-        assert_eq!(wanted(&last_byte, 0).unwrap(), ByteRange::All);
+        assert_eq!(requested_range(&last_byte, 0).unwrap(), ByteRange::All);
     }
 }

@@ -205,7 +205,7 @@ impl FriendSpace {
         let _turn = self.turn.lock();
         let Some(info) = self.disk.file_info(item)? else { return Ok(()) };
         if self.state().waiting.since(item).is_none() && self.disk.remove(item)? {
-            self.state().books.removed(info.size, item.is_lock());
+            self.state().books.record_removal(info.size, item.is_lock());
         }
         Ok(())
     }
@@ -282,7 +282,7 @@ impl FriendSpace {
         let mut state = self.state();
         state.past_keys.retain(|item| item.folder != *folder);
         for size in sizes {
-            state.books.removed(size, false);
+            state.books.record_removal(size, false);
         }
         tracing::warn!(friend = %self.friend, %folder, "removed a repository");
         Ok(())

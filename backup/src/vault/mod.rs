@@ -33,7 +33,7 @@ pub use authentication::Caller;
 pub use blob::{BlobKind, BlobName};
 pub use capacity::{Capacity, ReachedLimit};
 pub(crate) use challenge::ChallengeBuilder;
-pub use challenge::{Answer, Challenge, Outcome, Question, RANGE_MAX};
+pub use challenge::{Challenge, ChallengeRequest, ChallengeResponse, Outcome, RANGE_MAX};
 pub use client::{VaultClient, VaultClientError};
 pub use friend_space::AnnouncedKit;
 pub use head::{Finding, Head, SpreadHead};
@@ -88,8 +88,7 @@ pub struct VaultSettings {
     /// The home whose vault this is; the statements of friends name it, unless their [`Terms`] have another name.
     pub name: HomeName,
     /// How long a client may send nothing of a body, or accept nothing of a response.
-    #[deprecated = "silence=>io_timeout"]
-    pub silence: Duration,
+    pub io_timeout: Duration,
     pub clock: Clock,
     /// A clock that nobody can set, in milliseconds from any starting point.
     pub uptime: Clock,
@@ -103,7 +102,7 @@ impl VaultSettings {
         let started = Instant::now();
         Self {
             name,
-            silence: Duration::from_secs(60),
+            io_timeout: Duration::from_secs(60),
             clock: Arc::new(unix_ms),
             uptime: Arc::new(move || started.elapsed().as_millis() as u64),
             zone: thermidor_host::time_zone::get,
@@ -274,7 +273,7 @@ impl Vault {
             async { Ok::<_, Infallible>(response.await) }
         });
 
-        let io = TokioIo::new(WriteTimeout::new(io, self.0.settings.silence));
+        let io = TokioIo::new(WriteTimeout::new(io, self.0.settings.io_timeout));
         let served = http1::Builder::new()
             .timer(TokioTimer::new())
             .header_read_timeout(IDLE_TIMEOUT)

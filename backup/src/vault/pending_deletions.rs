@@ -87,8 +87,7 @@ impl DeletionList {
         u128::from(self.waited) >= keep.as_millis()
     }
 
-    #[deprecated = "record=>record_name"]
-    pub(super) fn record(&self) -> String {
+    pub(super) fn record_name(&self) -> String {
         format!("list-{:020}", self.number)
     }
 

@@ -112,8 +112,7 @@ impl Quota {
     }
 
     /// Records that a stored file was deleted.
-    #[deprecated = "removed=>record_removal"]
-    pub fn removed(&mut self, bytes: u64, is_lock: bool) {
+    pub fn record_removal(&mut self, bytes: u64, is_lock: bool) {
         let used = if is_lock { &mut self.locks } else { &mut self.used };
         *used = used.saturating_sub(bytes);
         self.release_file(is_lock);
@@ -190,7 +189,7 @@ mod tests {
 
         books.end_reservation(LOCKS_MAX, true, true);
         assert_eq!(books.reserve(1, true, 100), Err(QuotaExceeded::Locks));
-        books.removed(LOCKS_MAX, true);
+        books.record_removal(LOCKS_MAX, true);
         assert_eq!(books.reserve(1, true, 100), Ok(()));
     }
 
@@ -226,7 +225,7 @@ mod tests {
             assert_eq!(books.reserve_file(true, 3), Ok(()));
         }
         assert_eq!(books.reserve_file(true, 3), Err(QuotaExceeded::Locks));
-        books.removed(0, true);
+        books.record_removal(0, true);
         assert_eq!(books.reserve_file(true, 3), Ok(()));
     }
 

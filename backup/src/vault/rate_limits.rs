@@ -28,9 +28,8 @@ impl TransferLimits {
     }
 
     /// Checks that backups are accepted at a minute of the day. The error is the number of minutes until they are.
-    #[deprecated = "open=>check_open"]
-    pub fn open(&self, minute: u16) -> Result<(), u16> {
-        if self.windows.is_empty() || self.windows.iter().any(|window| window.holds(minute)) {
+    pub fn check_open(&self, minute: u16) -> Result<(), u16> {
+        if self.windows.is_empty() || self.windows.iter().any(|window| window.contains(minute)) {
             return Ok(());
         }
         let until = |window: &Window| (window.from + MINUTES_PER_DAY - minute) % MINUTES_PER_DAY;
@@ -57,17 +56,17 @@ mod tests {
 
     #[test]
     fn backups_are_accepted_only_within_the_allowed_hours() {
-        assert_eq!(hours(&[]).open(0), Ok(()));
+        assert_eq!(hours(&[]).check_open(0), Ok(()));
 
         let night = hours(&[(22 * 60, 6 * 60)]);
-        assert_eq!(night.open(22 * 60), Ok(()));
-        assert_eq!(night.open(5 * 60 + 59), Ok(()));
-        assert_eq!(night.open(6 * 60), Err(16 * 60));
-        assert_eq!(night.open(21 * 60 + 59), Err(1));
+        assert_eq!(night.check_open(22 * 60), Ok(()));
+        assert_eq!(night.check_open(5 * 60 + 59), Ok(()));
+        assert_eq!(night.check_open(6 * 60), Err(16 * 60));
+        assert_eq!(night.check_open(21 * 60 + 59), Err(1));
 
         let two = hours(&[(60, 120), (600, 660)]);
-        assert_eq!(two.open(119), Ok(()));
-        assert_eq!(two.open(120), Err(480));
-        assert_eq!(two.open(700), Err(MINUTES_PER_DAY - 640));
+        assert_eq!(two.check_open(119), Ok(()));
+        assert_eq!(two.check_open(120), Err(480));
+        assert_eq!(two.check_open(700), Err(MINUTES_PER_DAY - 640));
     }
 }

@@ -3,7 +3,7 @@
 
 use super::blob::{BlobKind, BlobName};
 use std::fmt;
-use thermidor_model::backup::NOT_FOLDERS;
+use thermidor_model::backup::RESERVED_FOLDER_NAMES;
 use thermidor_model::name::HomeName;
 use thermidor_model::spread::FOLDER_SUFFIX;
 
@@ -22,7 +22,7 @@ impl Folder {
     /// reserved by the protocol. The name of a spread backup also ends in `.spread`.
     pub fn new(name: &str) -> Option<Self> {
         let is_well_formed = HomeName::new(name.strip_suffix(FOLDER_SUFFIX).unwrap_or(name)).is_ok();
-        let is_valid = name == ROUNDS || (is_well_formed && !NOT_FOLDERS.contains(&name));
+        let is_valid = name == ROUNDS || (is_well_formed && !RESERVED_FOLDER_NAMES.contains(&name));
         is_valid.then(|| Self(Some(name.to_owned())))
     }
 
@@ -100,8 +100,7 @@ pub fn friend_of(path: &str) -> Option<&str> {
 }
 
 /// Parses a request's path. Returns `None` if the protocol has no such path.
-#[deprecated = "read=>parse"]
-pub fn read(path: &str) -> Option<RequestPath> {
+pub fn parse(path: &str) -> Option<RequestPath> {
     let parts: Vec<&str> = path.strip_prefix('/')?.split('/').collect();
     match &parts[1..] {
         ["-", "as-of", time, rest @ ..] => {
@@ -157,7 +156,7 @@ fn parse_resource(parts: &[&str]) -> Option<Resource> {
     match parts {
         ["config"] => Some(Resource::Config),
         [kind] | [kind, ""] => Some(Resource::List(BlobKind::of(kind)?)),
-        [kind, name] => Some(Resource::Blob(BlobKind::of(kind)?, BlobName::read(name)?)),
+        [kind, name] => Some(Resource::Blob(BlobKind::of(kind)?, BlobName::parse(name)?)),
         _ => None,
     }
 }
@@ -177,22 +176,22 @@ mod tests {
     #[test]
     fn the_released_paths_stay() {
         for path in ["deletions", "head", "challenge", "generation", "kit", "room"] {
-            assert!(read(&format!("/alice/-/{path}")).is_some(), "{path}");
+            assert!(parse(&format!("/alice/-/{path}")).is_some(), "{path}");
         }
     }
 
     #[test]
     fn split_url_path() {
-        let blob = Resource::Blob(BlobKind::Locks, BlobName::read(NAME).unwrap());
-        assert_eq!(read("/alice"), at("", Resource::Whole));
-        assert_eq!(read("/alice/"), at("", Resource::Whole));
-        assert_eq!(read("/alice/mail/"), at("mail", Resource::Whole));
-        assert_eq!(read("/alice/config"), at("", Resource::Config));
-        assert_eq!(read("/alice/mail/config"), at("mail", Resource::Config));
-        assert_eq!(read("/alice/data/"), at("", Resource::List(BlobKind::Data)));
-        assert_eq!(read("/alice/mail/index/"), at("mail", Resource::List(BlobKind::Index)));
-        assert_eq!(read(&format!("/alice/locks/{NAME}")), at("", blob));
-        assert_eq!(read(&format!("/alice/mail/locks/{NAME}")), at("mail", blob));
+        let blob = Resource::Blob(BlobKind::Locks, BlobName::parse(NAME).unwrap());
+        assert_eq!(parse("/alice"), at("", Resource::Whole));
+        assert_eq!(parse("/alice/"), at("", Resource::Whole));
+        assert_eq!(parse("/alice/mail/"), at("mail", Resource::Whole));
+        assert_eq!(parse("/alice/config"), at("", Resource::Config));
+        assert_eq!(parse("/alice/mail/config"), at("mail", Resource::Config));
+        assert_eq!(parse("/alice/data/"), at("", Resource::List(BlobKind::Data)));
+        assert_eq!(parse("/alice/mail/index/"), at("mail", Resource::List(BlobKind::Index)));
+        assert_eq!(parse(&format!("/alice/locks/{NAME}")), at("", blob));
+        assert_eq!(parse(&format!("/alice/mail/locks/{NAME}")), at("mail", blob));
     }
 
     #[test]
@@ -236,12 +235,12 @@ mod tests {
             "/alice/-/as-of/18446744073709551615/config",
         ];
         for path in odd {
-            assert_eq!(read(path), None, "{path}");
+            assert_eq!(parse(path), None, "{path}");
         }
 
         let upper = NAME.to_uppercase();
         for name in [&NAME[1..], &format!("{NAME}0"), &upper, &format!("{}g", &NAME[1..])] {
-            assert_eq!(read(&format!("/alice/data/{name}")), None, "{name}");
+            assert_eq!(parse(&format!("/alice/data/{name}")), None, "{name}");
         }
     }
 
@@ -249,12 +248,12 @@ mod tests {
     fn past_views_are_selected_by_seconds_or_date() {
         let as_of =
             |ms| Some(RequestPath::Restic(Folder::new("mail").unwrap(), View::AsOf(ms), Resource::Config));
-        assert_eq!(read("/alice/-/as-of/1764000000/mail/config"), as_of(1_764_000_000_999));
-        assert_eq!(read("/alice/-/as-of/2025-11-24T16:00:00Z/mail/config"), as_of(1_764_000_000_000));
+        assert_eq!(parse("/alice/-/as-of/1764000000/mail/config"), as_of(1_764_000_000_999));
+        assert_eq!(parse("/alice/-/as-of/2025-11-24T16:00:00Z/mail/config"), as_of(1_764_000_000_000));
         assert_eq!(
-            read("/alice/-/head/mail"),
+            parse("/alice/-/head/mail"),
             Some(RequestPath::Own(Endpoint::Head, Folder::new("mail").unwrap()))
         );
-        assert_eq!(read("/alice/-/deletions"), Some(RequestPath::Own(Endpoint::Deletions, Folder::ROOT)));
+        assert_eq!(parse("/alice/-/deletions"), Some(RequestPath::Own(Endpoint::Deletions, Folder::ROOT)));
     }
 }

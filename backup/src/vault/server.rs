@@ -17,7 +17,7 @@ use std::error::Error;
 use std::io;
 use std::sync::Arc;
 use thermidor_model::mail::holding::HoldRequest;
-use thermidor_transport::pacer::pause;
+use thermidor_transport::pacer::sleep_unless_zero;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -96,7 +96,7 @@ fn refusal_response(refusal: &Refusal, status: StatusCode, head_only: bool) -> S
 
 async fn drain(vault: &Vault, body: &mut Incoming) {
     let mut remaining = DRAIN_MAX;
-    while let Ok(Some(Ok(frame))) = timeout(vault.settings().silence, body.frame()).await {
+    while let Ok(Some(Ok(frame))) = timeout(vault.settings().io_timeout, body.frame()).await {
         match remaining.checked_sub(frame.data_ref().map_or(0, Bytes::len)) {
             Some(rest) => remaining = rest,
             None => return,
@@ -123,7 +123,7 @@ async fn handle_request(
     parts: &hyper::http::request::Parts,
     body: &mut Incoming,
 ) -> Result<ServerResponse, Refusal> {
-    let (folder, view, resource) = match request_path::read(parts.uri.path()).ok_or(Refusal::NotFound)? {
+    let (folder, view, resource) = match request_path::parse(parts.uri.path()).ok_or(Refusal::NotFound)? {
         // A read-only client gets the present like the past: without locks, and without storing its own.
         RequestPath::Restic(folder, View::Live, resource) if caller.is_read_only() => {
             (folder, View::AsOf(u64::MAX), resource)
@@ -212,7 +212,7 @@ async fn receive(
         return Err(Refusal::Forbidden(READ_ONLY));
     }
     if !item.is_lock() {
-        let minutes = space.terms().hours.open(vault.minute());
+        let minutes = space.terms().hours.check_open(vault.minute());
         minutes.map_err(|minutes| Refusal::Hours(u64::from(minutes) * 60))?;
     }
 
@@ -266,10 +266,10 @@ async fn forward_body(
     sender: &mpsc::Sender<Option<Bytes>>,
 ) -> Result<(), Refusal> {
     loop {
-        let frame = timeout(vault.settings().silence, body.frame()).await.map_err(|_| Refusal::Silent)?;
+        let frame = timeout(vault.settings().io_timeout, body.frame()).await.map_err(|_| Refusal::Silent)?;
         let Some(frame) = frame else { break };
         let Ok(chunk) = frame.map_err(|_| Refusal::Short)?.into_data() else { continue };
-        pause(space.upload_delay(chunk.len(), vault.minute())).await;
+        sleep_unless_zero(space.upload_delay(chunk.len(), vault.minute())).await;
         if sender.send(Some(chunk)).await.is_err() {
             return Ok(());
         }
@@ -295,7 +295,7 @@ async fn handle_endpoint(
     let uptime = vault.uptime();
 
     match (endpoint, method) {
-        (Endpoint::Deletions, &Method::GET) => send_record(space, FriendSpace::announced).await,
+        (Endpoint::Deletions, &Method::GET) => send_record(space, FriendSpace::deletion_lists_json).await,
         (Endpoint::Head, &Method::GET) => send_record(space, move |space| space.head(&folder)).await,
         (Endpoint::Deletions, &Method::POST) => {
             let accept =
@@ -323,7 +323,7 @@ async fn handle_endpoint(
         (Endpoint::Kit, &Method::POST) => Err(Refusal::NotFound),
         (Endpoint::Challenge, &Method::POST) => {
             let request = read_json(vault, body, 4096).await?;
-            ok_json(&blocking(move || space.answer(&folder, &request)).await?)
+            ok_json(&blocking(move || space.respond_to_challenge(&folder, &request)).await?)
         }
         (Endpoint::Verify, &Method::POST) => {
             let request = read_json(vault, body, 4096).await?;
@@ -395,7 +395,7 @@ async fn read_json<T: DeserializeOwned>(
     body: &mut Incoming,
     max: usize,
 ) -> Result<T, Refusal> {
-    let collected = timeout(vault.settings().silence, Limited::new(body, max).collect()).await;
+    let collected = timeout(vault.settings().io_timeout, Limited::new(body, max).collect()).await;
     let content = collected.map_err(|_| Refusal::Silent)?.map_err(|_| Refusal::TooLong)?.to_bytes();
     serde_json::from_slice(&content)
         .map_err(|_| Refusal::Bad("the body is not the JSON that this URL expects"))

@@ -1,11 +1,9 @@
 //! What a vault and restic have to know about spread repositories, whose packs are stored as shares.
 
 /// The length of a share's header, in bytes.
-#[deprecated = "HEADER=>HEADER_BYTES"]
-pub const HEADER: usize = 64;
+pub const HEADER_BYTES: usize = 64;
 /// The length of the header's fields, which come before its hash, in bytes.
-#[deprecated = "FIELDS=>FIELDS_BYTES"]
-pub const FIELDS: usize = 32;
+pub const FIELDS_BYTES: usize = 32;
 
 /// How many packs are sent at the same time. Each is in memory with its shares.
 pub const PACKS_AT_ONCE: usize = 2;

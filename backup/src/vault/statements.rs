@@ -47,7 +47,7 @@ impl FriendSpace {
                 let _nothing_arrives = self.arrivals.write();
                 let list = self.build_list(&statement, &folder, named, signed, now)?;
                 self.save_last(last)?;
-                self.disk.write_record(&list.record(), &to_json(&list)?)?;
+                self.disk.write_record(&list.record_name(), &to_json(&list)?)?;
 
                 let blobs = list.blobs.len();
                 let bytes = list.bytes();
@@ -60,7 +60,7 @@ impl FriendSpace {
             }
             StatementBody::Cancel(number) => {
                 self.save_last(last)?;
-                let record = self.state().waiting.lists.get(number).map(DeletionList::record);
+                let record = self.state().waiting.lists.get(number).map(DeletionList::record_name);
                 if let Some(record) = record {
                     self.disk.remove_record(&record)?;
                     let mut state = self.state();
@@ -158,8 +158,7 @@ impl FriendSpace {
     }
 
     /// All deletion lists that wait, as JSON.
-    #[deprecated = "announced=>deletion_lists_json"]
-    pub fn announced(&self) -> Result<Vec<u8>, Refusal> {
+    pub fn deletion_lists_json(&self) -> Result<Vec<u8>, Refusal> {
         Ok(to_json(&self.state().waiting.lists.values().collect::<Vec<_>>())?)
     }
 
@@ -183,7 +182,7 @@ impl FriendSpace {
 
         // The list is replaced by one without this blob.
         list.blobs.retain(|(kind, name, _)| item.blob != Some((*kind, *name)));
-        self.disk.write_record(&list.record(), &to_json(&list)?)?;
+        self.disk.write_record(&list.record_name(), &to_json(&list)?)?;
         state = self.state();
         let state = &mut *state;
         state.waiting.cancel(list.number, &mut state.books);
@@ -201,7 +200,7 @@ impl FriendSpace {
         let (due, waiting): (Vec<DeletionList>, Vec<DeletionList>) =
             self.state().waiting.lists.values().cloned().partition(|list| list.is_due(keep));
         for list in waiting.iter().filter(|list| to_save.contains(&list.number)) {
-            self.disk.write_record(&list.record(), &to_json(list)?)?;
+            self.disk.write_record(&list.record_name(), &to_json(list)?)?;
         }
 
         for list in &due {
@@ -217,7 +216,7 @@ impl FriendSpace {
             {
                 self.remove_if_empty(&folder)?;
             }
-            self.disk.remove_record(&list.record())?;
+            self.disk.remove_record(&list.record_name())?;
             self.state().waiting.lists.remove(&list.number);
             tracing::warn!(friend = %self.friend, number = list.number, blobs = list.blobs.len(), "deleted a list");
         }

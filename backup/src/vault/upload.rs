@@ -37,7 +37,7 @@ impl Existing {
             return Ok(Self::Unread);
         }
 
-        match space.checked(item) {
+        match space.check_content(item) {
             Ok(check) if check.is_right() => Ok(Self::Intact(Box::new(check))),
             Err(error) if !is_damage(&error) => Err(error.into()),
             _ => Ok(Self::Damaged(info)),
@@ -168,7 +168,7 @@ impl Upload {
         let info = self.space.disk.file_info(&self.item)?;
         if let Existing::Damaged(info) = Existing::of(&self.space, &self.item, info)? {
             self.space.disk.remove(&self.item)?;
-            self.space.state().books.removed(info.size, false);
+            self.space.state().books.record_removal(info.size, false);
         }
         Ok(())
     }

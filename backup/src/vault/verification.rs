@@ -5,7 +5,7 @@ use super::blob::{BlobKind, BlobName, Item};
 use super::error::Refusal;
 use super::friend_space::FriendSpace;
 use super::request_path::Folder;
-use super::spread_format::{FIELDS, HEADER};
+use super::spread_format::{FIELDS_BYTES, HEADER_BYTES};
 use ring::digest::{Context, SHA256};
 use rustix::fs::{Advice, fadvise};
 use serde::{Deserialize, Serialize};
@@ -26,7 +26,7 @@ impl FriendSpace {
     /// Compares a blob with its name. A blob that is missing or can't be read is not intact.
     pub fn verify_blob(&self, folder: &Folder, request: VerifyRequest) -> Result<VerifyReply, Refusal> {
         let item = Item { folder: folder.clone(), blob: Some((request.kind, request.name)) };
-        match self.checked(&item) {
+        match self.check_content(&item) {
             Ok(check) => Ok(VerifyReply { intact: check.is_right() }),
             Err(error) if is_damage(&error) => {
                 tracing::warn!(friend = %self.friend, %folder, name = %request.name, %error, "can't read a blob");
@@ -36,8 +36,7 @@ impl FriendSpace {
         }
     }
 
-    #[deprecated = "checked=>check_content"]
-    pub fn checked(&self, item: &Item) -> io::Result<ContentCheck> {
+    pub fn check_content(&self, item: &Item) -> io::Result<ContentCheck> {
         let (mut file, _) = self.disk.open_item(item)?;
         let mut check = ContentCheck::of(item);
 
@@ -86,12 +85,12 @@ impl ContentCheck {
 
     pub fn update(&mut self, mut bytes: &[u8]) {
         if let Expected::Header(header) = &mut self.expected
-            && header.len() < HEADER
+            && header.len() < HEADER_BYTES
         {
-            let (first, rest) = bytes.split_at(bytes.len().min(HEADER - header.len()));
+            let (first, rest) = bytes.split_at(bytes.len().min(HEADER_BYTES - header.len()));
             header.extend_from_slice(first);
-            if header.len() == HEADER {
-                self.hash.update(&header[..FIELDS]);
+            if header.len() == HEADER_BYTES {
+                self.hash.update(&header[..FIELDS_BYTES]);
             }
             bytes = rest;
         }
@@ -100,14 +99,16 @@ impl ContentCheck {
 
     /// Returns a hash that is equal for equal files.
     pub fn hash(&self) -> BlobName {
-        BlobName::digest(self.hash.clone().finish())
+        BlobName::from_digest(self.hash.clone().finish())
     }
 
     pub fn is_right(&self) -> bool {
         match &self.expected {
             Expected::Anything => true,
             Expected::Name(name) => self.hash() == *name,
-            Expected::Header(header) => header.get(FIELDS..) == Some(self.hash.clone().finish().as_ref()),
+            Expected::Header(header) => {
+                header.get(FIELDS_BYTES..) == Some(self.hash.clone().finish().as_ref())
+            }
         }
     }
 }

@@ -18,7 +18,7 @@ use thermidor_host::durable_file::remove_if_there;
 use thermidor_model::name::HomeName;
 use thermidor_tls::UnfinishedHandshakes;
 use thermidor_transport::{
-    AcceptedConnection, GATEWAY, TransportKey, WORK, Welcome, home_asked_for, peek_server_name, refuse,
+    AcceptedConnection, GATEWAY, TransportKey, WORK, Welcome, peek_server_name, refuse, requested_home,
     serve_connections, welcome,
 };
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy_bidirectional};
@@ -132,7 +132,7 @@ impl Listeners {
             .await
             .ok_or(CROWDED)???;
         // A caller that this home's own gateway has passed on still asks for it by name.
-        let is_own = home_asked_for(&server_name).is_some_and(|name| active.config.is_called(name));
+        let is_own = requested_home(&server_name).is_some_and(|name| active.config.is_called(name));
         let kept = if is_own { Some(stream) } else { self.gateway.pass_caller(&server_name, stream)? };
         let Some(stream) = kept else { return Ok(()) };
 
@@ -314,14 +314,14 @@ impl Listeners {
             status.newest = usage.newest;
         }
 
-        status.kit_said = self.vault.announced_kit(name);
+        status.announced_kit = self.vault.announced_kit(name);
         status.hold_request = self.vault.hold_request(name);
         status.announced = self.vault.deletions(name).iter().map(announced_status).collect();
 
         if let Some(stats) = self.connections.lock().get(name) {
             status.last_seen = stats.last_seen;
             status.connections = stats.open;
-            status.generation_heard = stats.generation;
+            status.highest_generation = stats.generation;
         }
         status
     }

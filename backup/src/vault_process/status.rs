@@ -40,11 +40,11 @@ pub struct FriendStatus {
     pub connections: u32,
     /// The highest generation that the friend has shown with its key since the vault's start, or 0 if it has shown
     /// none.
-    #[deprecated = "generation_heard=>highest_generation"]
-    pub generation_heard: u64,
+    #[serde(rename = "generation_heard")]
+    pub highest_generation: u64,
     /// The keys of a new kit that the friend has announced, signed with the confirmed kit.
-    #[deprecated = "kit_said=>announced_kit"]
-    pub kit_said: Option<NewKeys>,
+    #[serde(rename = "kit_said")]
+    pub announced_kit: Option<NewKeys>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hold_request: Option<HoldRequest>,
 }
@@ -74,8 +74,7 @@ impl Status {
     pub const VERSION: u8 = 1;
 
     /// Requests the status of the vault that uses this run folder, and waits at most `time_limit`.
-    #[deprecated = "ask=>fetch"]
-    pub async fn ask(run: &Path, time_limit: Duration) -> Result<Self, StatusError> {
+    pub async fn fetch(run: &Path, time_limit: Duration) -> Result<Self, StatusError> {
         let path = run.join(super::STATUS_SOCKET);
         let request = async {
             let stream = UnixStream::connect(&path).await?;

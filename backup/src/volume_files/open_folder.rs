@@ -18,8 +18,7 @@ pub struct OpenFolder(File);
 /// A file, folder or link that is held without being opened: opening a device or a pipe has effects.
 pub struct HeldEntry {
     file: File,
-    #[deprecated = "about=>metadata"]
-    pub about: Metadata,
+    pub metadata: Metadata,
 }
 
 impl HeldEntry {
@@ -50,20 +49,20 @@ impl OpenFolder {
 
     /// Opens a folder below this one that must exist.
     pub fn existing_folder(&self, below: impl AsRef<Path>) -> io::Result<Self> {
-        self.folder(below)?.ok_or_else(replaced)
+        self.folder(below)?.ok_or_else(replaced_error)
     }
 
     /// Holds whatever is at a path below this folder.
     pub fn hold(&self, below: impl AsRef<Path>) -> io::Result<HeldEntry> {
         let file = self.open_below(below.as_ref(), OFlags::PATH | OFlags::NOFOLLOW)?;
-        Ok(HeldEntry { about: file.metadata()?, file })
+        Ok(HeldEntry { metadata: file.metadata()?, file })
     }
 
     /// Opens a regular file below this folder.
     pub fn file(&self, below: impl AsRef<Path>, for_writing: bool) -> io::Result<File> {
         let held = self.hold(below)?;
-        if !held.about.is_file() {
-            return Err(replaced());
+        if !held.metadata.is_file() {
+            return Err(replaced_error());
         }
         File::options().read(true).write(for_writing).open(held.path())
     }
@@ -85,8 +84,7 @@ impl OpenFolder {
     }
 
     /// Returns the metadata of an entry, or `None` if it does not exist.
-    #[deprecated = "about=>metadata"]
-    pub fn about(&self, name: impl AsRef<OsStr>) -> io::Result<Option<Metadata>> {
+    pub fn metadata(&self, name: impl AsRef<OsStr>) -> io::Result<Option<Metadata>> {
         metadata_if_there(&self.entry(name))
     }
 
@@ -109,8 +107,7 @@ impl OpenFolder {
 }
 
 /// The error for an entry that is no longer what it was a moment ago.
-#[deprecated = "replaced=>replaced_error"]
-pub(crate) fn replaced() -> io::Error {
+pub(crate) fn replaced_error() -> io::Error {
     io::Error::other("something else has moved or replaced it meanwhile")
 }
 

@@ -74,7 +74,7 @@ async fn a_head_may_not_be_far_longer_than_what_it_describes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_friend_sends_one_statement_at_a_time() {
     let stage =
-        VaultFixture::with(signing(1 << 20), |settings| settings.silence = Duration::from_secs(60)).await;
+        VaultFixture::with(signing(1 << 20), |settings| settings.io_timeout = Duration::from_secs(60)).await;
     stage.create().await;
     let body = |number| signed(&statement("", number, StatementBody::Head(Head::default())));
     let begin = async |number| {

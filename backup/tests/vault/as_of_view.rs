@@ -6,8 +6,8 @@ use crate::fixture::{HttpReply, START_MS, V2, VaultFixture, home, random_bytes, 
 use crate::restic::{assert_same_files, mail, restic, restored, run, run_successfully};
 use std::time::Duration;
 use thermidor_backup::vault::{
-    Answer, BlobKind, BlobName, Challenge, DeletionList, Finding, Head, Outcome, SignedStatement, Signer,
-    Statement, StatementBody, Terms,
+    BlobKind, BlobName, Challenge, ChallengeResponse, DeletionList, Finding, Head, Outcome, SignedStatement,
+    Signer, Statement, StatementBody, Terms,
 };
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -37,7 +37,7 @@ async fn send_statement(stage: &VaultFixture, number: u64, says: StatementBody) 
 
 fn named(path: &str) -> (BlobKind, BlobName) {
     let mut parts = path.rsplit('/');
-    let name = BlobName::read(parts.next().unwrap()).unwrap();
+    let name = BlobName::parse(parts.next().unwrap()).unwrap();
     (BlobKind::of(parts.next().unwrap()).unwrap(), name)
 }
 
@@ -60,7 +60,7 @@ async fn listed(stage: &VaultFixture) -> Head {
         let headers = [("Accept", V2)];
         let reply = stage.ask_with("GET", &format!("/bob/{}/", kind.as_str()), &headers, b"").await;
         let entries: Vec<serde_json::Value> = serde_json::from_slice(&reply.body).unwrap();
-        all.extend(entries.iter().map(|e| (kind, BlobName::read(e["name"].as_str().unwrap()).unwrap())));
+        all.extend(entries.iter().map(|e| (kind, BlobName::parse(e["name"].as_str().unwrap()).unwrap())));
     }
     Head::of(START_MS, all)
 }
@@ -446,10 +446,10 @@ async fn judge(stage: &VaultFixture, challenge: &Challenge) -> Outcome {
     let question = serde_json::to_vec(&challenge.question).unwrap();
     let reply = stage.ask("POST", "/bob/-/challenge", &question).await;
     let answer = match reply.status {
-        200 => serde_json::from_slice::<Answer>(&reply.body).map_err(|e| e.to_string()),
+        200 => serde_json::from_slice::<ChallengeResponse>(&reply.body).map_err(|e| e.to_string()),
         _ => Err(reply.text().to_owned()),
     };
-    challenge.check_answer(answer)
+    challenge.check_response(answer)
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -66,12 +66,12 @@ async fn an_intact_vault_answers_challenges_about_every_pack() {
     assert_eq!(drawn, packs.len(), "each got its challenge when it was sent");
     let asked = bob.ask_all(&first, NOW + HOUR).await;
     assert_eq!(asked.failure, None);
-    let sum = asked.asked.clone().unwrap();
+    let sum = asked.challenges.clone().unwrap();
     assert_eq!((sum.at, sum.ranges, sum.kept), (NOW + HOUR, drawn as u64, drawn as u64));
     assert_eq!(sum.describe(), format!("{drawn} spot checks passed"));
     // None is left, and further attempts count nothing.
     let idle = bob.round().audit(&asked, || NOW + 2 * HOUR).await;
-    assert_eq!((idle.failure, idle.asked.unwrap().ranges), (None, drawn as u64));
+    assert_eq!((idle.failure, idle.challenges.unwrap().ranges), (None, drawn as u64));
     // New challenges are drawn from old packs that are read back.
     let proved = bob.round().prove(&asked, || NOW + 3 * HOUR).await;
     assert_eq!(proved.failure, None);
@@ -95,7 +95,7 @@ async fn challenges_detect_a_flipped_bit_until_the_pack_is_repaired() {
     let (text, passes) = why(&found);
     assert!(text.contains("the vault has lost something: pack ") && text.contains("is not what was sent"));
     assert_eq!(passes, FailureEnds::ByAPerson);
-    let asked = found.asked.clone().unwrap();
+    let asked = found.challenges.clone().unwrap();
     assert!(asked.kept < asked.ranges && asked.describe().contains(" of "), "{}", asked.describe());
     let names: BTreeSet<String> = old.iter().map(|p| name_of(p)).collect();
     assert!(asked.doubtful.is_subset(&names) && !asked.doubtful.is_empty(), "{asked:?}");
@@ -114,7 +114,7 @@ async fn challenges_detect_a_flipped_bit_until_the_pack_is_repaired() {
         std::fs::write(pack, content).unwrap();
     }
     let after = bob.back_up(&found, NOW + 16 * HOUR).await;
-    assert_eq!((after.failure, after.asked.unwrap().doubtful.len()), (None, 0));
+    assert_eq!((after.failure, after.challenges.unwrap().doubtful.len()), (None, 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -128,7 +128,7 @@ async fn challenges_detect_a_missing_pack() {
     let (text, passes) = why(&found);
     assert!(text.contains("(the vault answered 404"), "{text}");
     assert_eq!(passes, FailureEnds::ByAPerson);
-    assert_eq!(found.asked.unwrap().kept, 0);
+    assert_eq!(found.challenges.unwrap().kept, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -227,7 +227,7 @@ async fn no_challenge_is_sent_twice_despite_broken_connections_and_restarts() {
     });
     let broken = bob.round().audit(&record, || NOW + 2 * HOUR).await;
     assert_eq!(why(&broken).1, FailureEnds::ByItself, "{broken:?}");
-    assert_eq!(broken.asked.as_ref().unwrap().ranges, 0, "nothing was answered");
+    assert_eq!(broken.challenges.as_ref().unwrap().ranges, 0, "nothing was answered");
     assert_eq!(bob.challenge_store().len(), drawn - 1, "only unfinished uploads are deleted");
     let (at, honest) = recording_relay(there).await;
     bob.at = at;
@@ -264,21 +264,21 @@ async fn no_radiator_sends_challenges_about_deleted_packs() {
     std::fs::copy(&theirs, bob.challenges()).unwrap();
     let asked = bob.ask_all(&tidied, now + HOUR).await;
     assert_eq!(asked.failure, None);
-    assert!(asked.asked.unwrap().ranges > 0);
+    assert!(asked.challenges.unwrap().ranges > 0);
 
     // The radiator that announced this may have failed before it was recorded: its signed head shows the same.
     std::fs::copy(&theirs, bob.challenges()).unwrap();
     assert_eq!(bob.challenge_store().head(), record.head.as_ref().unwrap().number);
     let asked = bob.ask_all(&record, now + HOUR).await;
     assert_eq!(asked.failure, None);
-    let sum = asked.asked.unwrap();
+    let sum = asked.challenges.unwrap();
     assert!(sum.ranges > 0 && sum.kept == sum.ranges && sum.doubtful.is_empty(), "{sum:?}");
     // The head excuses nothing else.
     std::fs::copy(&theirs, bob.challenges()).unwrap();
     bob.packs().iter().for_each(|pack| std::fs::remove_file(pack).unwrap());
     let found = bob.ask_all(&record, now + 2 * HOUR).await;
     assert!(why(&found).0.contains("the vault does not return pack"), "{found:?}");
-    assert!(found.asked.unwrap().doubtful.is_disjoint(&gone));
+    assert!(found.challenges.unwrap().doubtful.is_disjoint(&gone));
 }
 
 #[tokio::test(flavor = "multi_thread")]

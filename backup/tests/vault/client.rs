@@ -49,7 +49,7 @@ async fn a_request_to_hold_mail_is_kept_only_if_that_is_agreed_and_it_is_sound()
     let request = HoldRequest { order, key: format!("age1{}", "q".repeat(58)) };
     let stage = VaultFixture::new().await;
     let mut client = client(&stage.vault).await;
-    let refused = client.ask_to_hold(&request).await;
+    let refused = client.request_hold(&request).await;
     assert!(
         matches!(&refused, Err(VaultClientError::Refused { status, .. }) if status.as_u16() == 403),
         "{refused:?}"
@@ -59,9 +59,9 @@ async fn a_request_to_hold_mail_is_kept_only_if_that_is_agreed_and_it_is_sound()
     let mut agreed = terms();
     agreed.hold_offer = Some(offer.clone());
     stage.vault.lend(&home("bob"), agreed).unwrap();
-    assert!(client.ask_to_hold(&HoldRequest { key: "ssh-rsa".into(), ..request.clone() }).await.is_err());
+    assert!(client.request_hold(&HoldRequest { key: "ssh-rsa".into(), ..request.clone() }).await.is_err());
     assert_eq!(stage.vault.hold_request(&home("bob")), None);
-    assert_eq!(client.ask_to_hold(&request).await.unwrap(), offer);
+    assert_eq!(client.request_hold(&request).await.unwrap(), offer);
     assert_eq!(stage.vault.hold_request(&home("bob")), Some(request));
 }
 

@@ -33,10 +33,10 @@ fn a_backup_made_in_the_future_does_not_stop_the_next_ones() {
     let wish = BackupSchedule {
         subject: service("mail"),
         friends: vec![home("alice")],
-        every: HOUR,
+        interval_ms: HOUR,
         windows: vec![],
-        test_restore_every: 0,
-        retry: 120_000,
+        test_restore_interval_ms: 0,
+        retry_delay_ms: 120_000,
     };
     let ahead = BackupRecord { made: Some(NOW + YEAR), proven: Some(NOW + YEAR), ..BackupRecord::default() };
     let records = [((service("mail"), home("alice")), ahead)].into();
@@ -70,7 +70,7 @@ async fn a_head_signed_in_the_future_does_not_stop_other_services() {
         exclude: &[],
     };
     let after = round.back_up_files(&files, &BackupRecord::default(), || NOW).await;
-    assert_eq!(after.failure.map(|failure| failure.why), None, "the clock is right again");
+    assert_eq!(after.failure.map(|failure| failure.error), None, "the clock is right again");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -114,7 +114,7 @@ async fn nothing_is_deleted_for_its_age_by_a_clock_that_the_vault_does_not_confi
         record.clock_ahead_ms = kept.clock_ahead_ms;
         assert_eq!(kept, record);
         let asked = bob.round().forget(Forget::Before(now() - HOUR), &[], &record, now).await;
-        assert!(asked.failure.unwrap().why.contains("alice's clock does not confirm"));
+        assert!(asked.failure.unwrap().error.contains("alice's clock does not confirm"));
     }
     assert_eq!(bob.snapshot_count().await, 3);
     let tidied = bob.round().delete_old_snapshots(&ONE_A_DAY, &record, clock).await;

@@ -70,7 +70,7 @@ async fn a_client_that_stops_reading_is_disconnected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_clients_do_not_delay_other_friends() {
-    let stage = VaultFixture::with(terms(), |settings| settings.silence = PATIENCE).await;
+    let stage = VaultFixture::with(terms(), |settings| settings.io_timeout = PATIENCE).await;
     stage.vault.lend(&home("carol"), terms()).unwrap();
     stage.create().await;
     let path = format!("/bob/data/{}", BlobName::of(b"0123456789"));
@@ -288,7 +288,7 @@ async fn two_processes_never_serve_one_folder() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_upload_of_a_friend_removed_meanwhile_is_discarded() {
-    let stage = VaultFixture::with(terms(), |settings| settings.silence = PATIENCE).await;
+    let stage = VaultFixture::with(terms(), |settings| settings.io_timeout = PATIENCE).await;
     stage.create().await;
     let path = format!("/bob/data/{}", BlobName::of(b"0123456789"));
     let mut stream = stage.raw(format!("{}01234", post(&path, "Content-Length: 10")).as_bytes()).await;

@@ -53,7 +53,7 @@ impl BackedUp {
     /// Opens the repository as a daemon does after its start. It gives up after a break of `trouble`.
     async fn open(&self, at: SocketAddr, trouble: Duration) -> Contents {
         let mut settings = settings(self.dir.path());
-        settings.patience.trouble = trouble;
+        settings.timeouts.retrying = trouble;
         let restic = Restic::find(settings).await.unwrap();
         Contents::new(restic.open(&repository(at), &self.dir.path().join("folders")).await.unwrap())
     }

@@ -79,7 +79,7 @@ fn settings(clock: &Arc<AtomicU64>, uptime: &Arc<AtomicU64>) -> VaultSettings {
     settings.clock = Arc::new(move || clock.load(Ordering::SeqCst));
     settings.uptime = Arc::new(move || uptime.load(Ordering::SeqCst));
     settings.zone = || jiff::tz::TimeZone::UTC;
-    settings.silence = Duration::from_secs(2);
+    settings.io_timeout = Duration::from_secs(2);
     settings
 }
 

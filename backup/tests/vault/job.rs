@@ -63,7 +63,7 @@ impl Bob {
     pub fn round(&self) -> VaultJob<'_> {
         VaultJob {
             restic: &self.restic,
-            at: self.at,
+            address: self.at,
             kit: &self.kit,
             home: home("bob"),
             generation: 0,
@@ -151,7 +151,7 @@ pub fn clock() -> u64 {
 
 pub fn why(record: &BackupRecord) -> (&str, FailureEnds) {
     let failure = record.failure.as_ref().expect("it went well");
-    (&failure.why, failure.passes)
+    (&failure.error, failure.ends)
 }
 
 pub fn copy(from: &Path, to: &Path) {
@@ -182,7 +182,7 @@ async fn a_backup_job_creates_proves_and_signs_and_the_next_one_verifies_it() {
     let free = |free| DiskSpace { used: 0, free, size: u64::MAX, free_files: None };
     let refused = bob.round().test_restore(&aside, free(1 << 20), u64::MAX, &second).await.unwrap_err();
     assert!(refused.to_string().contains("17 MiB are needed and 1 MiB are free"), "{refused}");
-    assert_eq!(refused.passes(), FailureEnds::ByAPerson);
+    assert_eq!(refused.failure_ends(), FailureEnds::ByAPerson);
     assert!(!aside.exists(), "nothing was restored");
     let counted = bob.round().test_restore(&aside, free(u64::MAX), u64::MAX, &second).await.unwrap();
     assert!(counted.files == 4 && counted.bytes > 80_000, "{counted:?}");

@@ -45,7 +45,7 @@ impl BobsDisk {
     }
 
     fn job(&self) -> VaultJob<'_> {
-        VaultJob { at: self.server.at(), is_place: true, ..self.bob.round() }
+        VaultJob { address: self.server.address(), is_place: true, ..self.bob.round() }
     }
 
     fn files(&self) -> FrozenFiles<'_> {
@@ -200,7 +200,7 @@ async fn a_place_opens_with_a_damaged_claim_and_keeps_the_old_kit_as_long_as_ask
     it.server.place().hand_over_to(&new, FIRST).await.unwrap();
     let place = OwnPlace::open(store(&it.disk).await, std::slice::from_ref(&new)).await.unwrap();
     let server = PlaceServer::open(place, Some(FIRST), None).await.unwrap();
-    let job = VaultJob { kit: &new, at: server.at(), ..it.job() };
+    let job = VaultJob { kit: &new, address: server.address(), ..it.job() };
     let mut record = job.replace_kit(&it.bob.kit, &record, clock).await;
     for (old_keys, keys) in [(true, 2), (false, 1)] {
         let keep = RetentionPolicy { old_keys, ..RetentionPolicy::default() };

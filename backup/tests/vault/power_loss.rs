@@ -79,7 +79,7 @@ async fn acknowledged_uploads_survive_a_power_cut() {
     let saved = disk.cut(dir.path(), "saved");
 
     let other = stage.save("data", &random_bytes(2, 2_000_000)).await;
-    let name = BlobName::read(path.rsplit('/').next().unwrap()).unwrap();
+    let name = BlobName::parse(path.rsplit('/').next().unwrap()).unwrap();
     assert_eq!(
         send_statement(&stage, 1, StatementBody::Delete(vec![(BlobKind::Data, name)])).await.status,
         200

@@ -129,7 +129,7 @@ async fn a_routine_proof_reads_the_new_packs_back() {
     std::fs::write(bob.mail.join("volumes/mail/marie/cur/new"), content).unwrap();
     let second = scheduled(&bob, &first, 2).await;
     assert!(why(&second).0.contains("backup repair mail --at alice"), "{second:?}");
-    assert_eq!((second.proven, second.asked.unwrap().doubtful.len()), (first.proven, 1));
+    assert_eq!((second.proven, second.challenges.unwrap().doubtful.len()), (first.proven, 1));
 }
 
 #[tokio::test(flavor = "multi_thread")]

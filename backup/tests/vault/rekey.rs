@@ -35,7 +35,7 @@ fn is_wrong(opened: Result<usize, ResticError>) -> bool {
 
 fn keys(bob: &Bob) -> Vec<BlobName> {
     let all = std::fs::read_dir(bob.kept().join("keys")).unwrap();
-    all.map(|e| BlobName::read(e.unwrap().file_name().to_str().unwrap()).unwrap()).collect()
+    all.map(|e| BlobName::parse(e.unwrap().file_name().to_str().unwrap()).unwrap()).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]

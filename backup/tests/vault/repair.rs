@@ -71,7 +71,11 @@ async fn a_rotten_bit_costs_one_file_and_neither_its_pack_nor_its_backup() {
     packs(&bob).iter().rev().take(2).for_each(|pack| flip_a_bit(pack));
     let damaged = bob.round().prove(&second, clock).await;
     assert!(why(&damaged).0.contains("`thermidor backup repair mail --at alice`"), "{damaged:?}");
-    assert_eq!(damaged.asked.as_ref().unwrap().doubtful.len(), 2, "a luckier proof does not end the failure");
+    assert_eq!(
+        damaged.challenges.as_ref().unwrap().doubtful.len(),
+        2,
+        "a luckier proof does not end the failure"
+    );
     let (record, repaired) = repair(&bob, &damaged).await;
     assert!(record.failure.is_none() && record.proven > second.proven, "{record:?}");
     assert_eq!(repaired, Repaired { damaged_files: 2, lost_snapshots: vec![] });

@@ -42,7 +42,7 @@ pub fn repository(at: SocketAddr) -> Repository {
 pub fn settings(dir: &Path) -> ResticSettings {
     let mut settings = ResticSettings::new(dir.join("cache"));
     let s = Duration::from_secs;
-    settings.patience = ResticTimeouts { silence: s(60), trouble: s(60), longest: s(180) };
+    settings.timeouts = ResticTimeouts { silence: s(60), retrying: s(60), computing: s(180) };
     settings
 }
 
@@ -279,7 +279,7 @@ async fn a_backup_survives_a_broken_connection() {
 
     // Cut for good: given up within the time limit, and the vault keeps nothing incomplete.
     let mut hasty = settings(dir.path());
-    hasty.patience.trouble = Duration::from_secs(3);
+    hasty.timeouts.retrying = Duration::from_secs(3);
     let hasty = Restic::find(hasty).await.unwrap();
     std::fs::write(mail.join("cur/new"), random_bytes(99, 20 << 20)).unwrap();
     cable.fail_after(5 << 20, true);
@@ -296,12 +296,12 @@ async fn a_backup_survives_a_broken_connection() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_server_causes_a_timeout_and_leaves_no_processes() {
     // A vault that gave up on the upload first would answer, and restic would try again.
-    let stage = VaultFixture::with(terms(), |settings| settings.silence = 2 * HANG).await;
+    let stage = VaultFixture::with(terms(), |settings| settings.io_timeout = 2 * HANG).await;
     let cable = LossyLink::to(stage.at).await;
     let dir = tempfile::tempdir().unwrap();
     let mut hasty = settings(dir.path());
     let silence = Duration::from_secs(3);
-    hasty.patience.silence = silence;
+    hasty.timeouts.silence = silence;
     let hasty = Restic::find(hasty).await.unwrap();
     let patient = restic(dir.path()).await;
     let bobs = repository(cable.at);
@@ -417,7 +417,7 @@ async fn no_secret_appears_in_command_lines_logs_or_errors() {
     let cable = LossyLink::to(stage.at).await;
     let dir = tempfile::tempdir().unwrap();
     let mut hasty = settings(dir.path());
-    hasty.patience.trouble = Duration::from_secs(2);
+    hasty.timeouts.retrying = Duration::from_secs(2);
     let restic = Arc::new(Restic::find(hasty).await.unwrap());
     let bobs = repository(cable.at);
     let mail = mail(dir.path(), 20);
@@ -476,7 +476,7 @@ async fn misbehaving_child_processes_are_ended_too() {
     let dir = tempfile::tempdir().unwrap();
     let at = "127.0.0.1:9".parse().unwrap();
     let mut hasty = settings(dir.path());
-    hasty.patience.silence = Duration::from_millis(500);
+    hasty.timeouts.silence = Duration::from_millis(500);
     // One that ignores signals, and has children that hold its pipes.
     hasty.program =
         program(dir.path(), "trap '' INT TERM; sleep 600 & sleep 600 & while :; do sleep 1; done");
@@ -492,13 +492,13 @@ async fn misbehaving_child_processes_are_ended_too() {
     let done = backup(&restic, &repository(at), dir.path()).await;
     assert!(matches!(done, Err(ResticError::Stuck(_))), "{done:?}");
     // One that only computes for too long.
-    hasty.patience.longest = Duration::from_secs(2);
+    hasty.timeouts.computing = Duration::from_secs(2);
     hasty.program = program(dir.path(), "while :; do :; done");
     let restic = Restic::find(hasty.clone()).await.unwrap();
     let done = ends(restic.check(&repository(at), 0)).await;
     assert!(matches!(done, Err(ResticError::TooLong(_) | ResticError::Stuck(_))), "{done:?}");
     // One that ends and leaves a child with its pipes.
-    hasty.patience = settings(dir.path()).patience;
+    hasty.timeouts = settings(dir.path()).timeouts;
     hasty.program = program(dir.path(), "sleep 30 & echo '[]'");
     let restic = Restic::find(hasty.clone()).await.unwrap();
     assert_eq!(restic.snapshots(&repository(at)).await.unwrap(), []);

@@ -63,8 +63,7 @@ impl ForwardKeeper {
     }
 
     /// How long after `now` [`Self::keep`] should be called again.
-    #[deprecated = "pause=>next_delay"]
-    pub fn pause(&self, now: Instant) -> Duration {
+    pub fn next_delay(&self, now: Instant) -> Duration {
         let ahead = self.leases.values().filter_map(|lease| lease.renew_at.checked_duration_since(now));
         ahead.fold(CHECK_INTERVAL, Duration::min).max(DELAY_MIN)
     }

@@ -105,7 +105,7 @@ async fn a_forward_is_renewed_at_half_of_the_granted_lease_and_after_a_restart()
         while asked.try_recv().is_ok() {}
     }
 
-    assert_eq!([360, 620].map(|seconds| keeper.pause(at(seconds)).as_secs()), [30, 10]);
+    assert_eq!([360, 620].map(|seconds| keeper.next_delay(at(seconds)).as_secs()), [30, 10]);
     keeper.keep_at(contact, &BTreeSet::new(), at(360)).await.unwrap();
     assert_eq!((asked.try_recv(), keeper.is_idle()), (Ok(0), true));
 }

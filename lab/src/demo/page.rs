@@ -6,7 +6,7 @@ use crate::command::output;
 use crate::home::{Home, Status};
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
-use thermidor_api::page::action::Deed;
+use thermidor_api::page::action::PageAction;
 use thermidor_model::spec::PAGE_PORT;
 
 const PERSON: &str = "marie";
@@ -80,7 +80,7 @@ impl Demo {
         let screen = curl(&[origin])?;
         let shows = |name: &&str| screen.contains(&format!("id=\"room-{name}\""));
         ensure!(RADIATORS.iter().all(shows), "the page lacks a room: {screen}");
-        let tap = Deed::Target { radiator: room.parse()?, celsius: TAPPED_C, until: None };
+        let tap = PageAction::Target { radiator: room.parse()?, celsius: TAPPED_C, until: None };
         curl(&[
             "--data-urlencode",
             &format!("deed={}", serde_json::to_string(&tap)?),

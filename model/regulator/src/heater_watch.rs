@@ -131,8 +131,7 @@ fn stretched_ms(state: &State, usual_ms: i64) -> i64 {
 
 impl HeaterWatch {
     /// The radiators to ask in each round: all others, or none if none of them heats and the house has no limit.
-    #[deprecated = "to_ask=>peers_to_poll"]
-    pub fn to_ask(state: &State, me: NodeId) -> Vec<NodeId> {
+    pub fn peers_to_poll(state: &State, me: NodeId) -> Vec<NodeId> {
         let has_limit = state.spec().is_some_and(|home| home.heating.energy.limit.is_some());
         let is_needed = has_limit || watched(state, me).next().is_some();
         if !is_needed {
@@ -148,8 +147,12 @@ impl HeaterWatch {
     }
 
     /// Takes the responses to a round of requests. A response without news is from a daemon that is starting.
-    #[deprecated = "hear=>receive_round"]
-    pub fn hear(&mut self, state: &State, asked_ms: i64, responses: BTreeMap<NodeId, Option<HeaterNews>>) {
+    pub fn receive_round(
+        &mut self,
+        state: &State,
+        asked_ms: i64,
+        responses: BTreeMap<NodeId, Option<HeaterNews>>,
+    ) {
         // Time in which this radiator has not asked, because it slept or hung, is no silence of the others.
         let gap_ms = stretched_ms(state, OFF_AFTER_MS);
         let unbroken = self.polling_ms.filter(|(_, last_ms)| asked_ms - last_ms < gap_ms);
@@ -169,14 +172,12 @@ impl HeaterWatch {
     }
 
     /// Records that an `off` that was sent at `sent_ms` has succeeded.
-    #[deprecated = "note_off=>record_off"]
-    pub fn note_off(&mut self, radiator: NodeId, sent_ms: i64) {
+    pub fn record_off(&mut self, radiator: NodeId, sent_ms: i64) {
         self.record(radiator, LastKnown { off_ms: Some(sent_ms), ..LastKnown::default() });
     }
 
     /// Records that the notice that was due at `due_ms` has been recorded by the home, or sent directly.
-    #[deprecated = "note_announced=>record_announced"]
-    pub fn note_announced(&mut self, radiator: NodeId, due_ms: i64, notice: HeaterNotice, is_direct: bool) {
+    pub fn record_announced(&mut self, radiator: NodeId, due_ms: i64, notice: HeaterNotice, is_direct: bool) {
         let was_warned_directly =
             notice != HeaterNotice::Back && (is_direct || self.seen(radiator).was_warned_directly);
         self.record(

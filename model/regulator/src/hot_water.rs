@@ -51,7 +51,7 @@ impl HotWater {
             None => (loss_by_size_w_per_k, tank_l * LITRE_J_PER_K),
         };
 
-        let disinfection = Disinfection::new(tank_l, spec.heating.disinfect_every_s, disinfected_ms);
+        let disinfection = Disinfection::new(tank_l, spec.heating.disinfect_interval_s, disinfected_ms);
 
         let usual_w = loss_w_per_k * (MINIMUM_C - AROUND_C);
         Self {

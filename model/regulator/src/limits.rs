@@ -84,7 +84,7 @@ pub(super) fn case_holds_element(spec: &RadiatorSpec) -> bool {
 /// The lowest of `power`, `limit`, `socket` and `quiet` at a minute of the day.
 fn declared_limit_w(spec: &RadiatorSpec, minute: u16) -> f64 {
     let heating = &spec.heating;
-    let quiet = heating.quiet.iter().filter(|(hours, _)| hours.holds(minute)).map(|(_, watts)| *watts);
+    let quiet = heating.quiet.iter().filter(|(hours, _)| hours.contains(minute)).map(|(_, watts)| *watts);
     quiet.chain(heating.limit_w).chain(heating.socket_w).fold(spec.power_w, f64::min).max(0.0)
 }
 

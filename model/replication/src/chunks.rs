@@ -5,19 +5,16 @@ use std::ops::{BitOrAssign, Range};
 use thermidor_model::replica::EXTENT_BYTES;
 
 const CHUNKS: u64 = u32::BITS as u64;
-#[deprecated = "PIECE_BYTES=>CHUNK_BYTES"]
-pub const PIECE_BYTES: u64 = EXTENT_BYTES / CHUNKS;
+pub const CHUNK_BYTES: u64 = EXTENT_BYTES / CHUNKS;
 
 /// The hash of each chunk of an extent. It is empty for a hole.
-#[deprecated = "PieceHashes=>ChunkHashes"]
-pub type PieceHashes = Vec<[u8; 32]>;
+pub type ChunkHashes = Vec<[u8; 32]>;
 
 /// A set of chunks of one extent.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
-#[deprecated = "Pieces=>Chunks"]
-pub struct Pieces(u32);
+pub struct Chunks(u32);
 
-impl Pieces {
+impl Chunks {
     pub const NONE: Self = Self(0);
     pub const ALL: Self = Self(u32::MAX);
 
@@ -33,8 +30,8 @@ impl Pieces {
     /// The chunks of an extent that an operation changes.
     pub(crate) fn changed_by(op: &Op, extent: u64) -> Self {
         Self::matching(|chunk| {
-            let offset = extent * EXTENT_BYTES + chunk * PIECE_BYTES;
-            op.overlaps(&Op { offset, len: PIECE_BYTES, ..*op })
+            let offset = extent * EXTENT_BYTES + chunk * CHUNK_BYTES;
+            op.overlaps(&Op { offset, len: CHUNK_BYTES, ..*op })
         })
     }
 
@@ -42,8 +39,8 @@ impl Pieces {
     pub(crate) fn runs(self, extent: u64, size_bytes: u64) -> Vec<Range<u64>> {
         let mut runs: Vec<Range<u64>> = Vec::new();
         for chunk in (0..CHUNKS).filter(|chunk| self.0 & (1 << chunk) != 0) {
-            let start = extent * EXTENT_BYTES + chunk * PIECE_BYTES;
-            let end = size_bytes.min(start + PIECE_BYTES);
+            let start = extent * EXTENT_BYTES + chunk * CHUNK_BYTES;
+            let end = size_bytes.min(start + CHUNK_BYTES);
             if start >= end {
                 break;
             }
@@ -57,7 +54,7 @@ impl Pieces {
     }
 }
 
-impl BitOrAssign for Pieces {
+impl BitOrAssign for Chunks {
     fn bitor_assign(&mut self, other: Self) {
         self.0 |= other.0;
     }

@@ -66,7 +66,7 @@ mod secondary;
 mod write_streams;
 
 pub use checkpoint::{Checkpoint, CheckpointStep};
-pub use chunks::{PIECE_BYTES, PieceHashes, Pieces};
+pub use chunks::{CHUNK_BYTES, ChunkHashes, Chunks};
 pub use local_image::{LocalEffect, LocalEvent};
 pub use messages::{
     Extents, Frame, Image, ImageHeader, ImageHistory, Op, OpKind, SessionRefusal, WIRE_VERSION,
@@ -97,8 +97,7 @@ pub struct Limits {
     /// How long the primary waits for a lease that has run out to be renewed, before it fails all requests.
     pub pause_max_ms: u64,
     /// The delay before a proposal without a known result is made again.
-    #[deprecated = "propose_again_ms=>propose_retry_delay_ms"]
-    pub propose_again_ms: u64,
+    pub propose_retry_delay_ms: u64,
     /// Recent writes kept for replicas that reconnect.
     pub ring_bytes: u64,
     /// Bytes sent to one replica and not yet stored there. Beyond this the device waits if the replica is in sync;
@@ -138,7 +137,7 @@ impl Default for Limits {
             doubt_ms: 30_000,
             lease_ms: Timing::default().lease_ms,
             pause_max_ms: PAUSE_MAX.as_millis() as u64,
-            propose_again_ms: 200,
+            propose_retry_delay_ms: 200,
             ring_bytes: 16 << 20,
             window_bytes: 8 << 20,
             marked_max: 128,
@@ -183,8 +182,7 @@ pub struct Rules {
     /// members of the set count.
     pub note_for_all: bool,
     /// A replica scrubs an extent at its place in the stream, not at once.
-    #[deprecated = "look_in_order=>scrub_in_order"]
-    pub look_in_order: bool,
+    pub scrub_in_order: bool,
     /// No write to an extent begins while it is repaired.
     pub hold_repaired: bool,
     /// An extent that a resync has copied has no vote about which data is right, so two others can verify it alone.
@@ -243,7 +241,7 @@ impl Default for Rules {
             same_line: true,
             take_map: true,
             note_for_all: true,
-            look_in_order: true,
+            scrub_in_order: true,
             hold_repaired: true,
             copies_abstain: true,
             cut_beyond: true,

@@ -1,7 +1,7 @@
 //! The messages between primary and secondary, and the header of an image.
 
 use super::checkpoint::Checkpoint;
-use super::chunks::PieceHashes;
+use super::chunks::ChunkHashes;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -248,7 +248,7 @@ pub enum Frame {
     /// Primary to secondary: hash these extents as they are after all earlier frames.
     AskHashes { extents: Vec<u64> },
     /// Secondary to primary, answers `AskHashes`.
-    Hashes { hashes: Vec<(u64, PieceHashes)> },
+    Hashes { hashes: Vec<(u64, ChunkHashes)> },
     /// Secondary to primary: its progress.
     Ack {
         /// How many `Op` and `Copy` frames of this session are stored, at least in the page cache.

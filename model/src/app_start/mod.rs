@@ -6,7 +6,7 @@ mod report;
 mod run;
 
 pub use report::{PartReport, PartState};
-pub use run::{AppRun, HealthAnswer, SeenPart};
+pub use run::{AppRun, HealthTestResult, ObservedPart};
 
 use crate::spec::{AppSpec, Condition, Dependency, PartName, PartSpec};
 use run::{PartRecord, PartStage};
@@ -34,7 +34,7 @@ impl AppDecision {
     /// are on their way and none has a problem.
     pub fn healthy(&self) -> Option<bool> {
         let states = || self.parts.values().map(|part| part.state);
-        if states().any(PartState::is_trouble) {
+        if states().any(PartState::is_problem) {
             Some(false)
         } else {
             states().all(PartState::is_well).then_some(true)
@@ -55,7 +55,7 @@ impl AppDecision {
     /// Describes the parts that have a problem or, if there are none, the parts that are on their way.
     pub fn detail(&self) -> String {
         let is_unhealthy = self.healthy() == Some(false);
-        let is_shown = |state: PartState| if is_unhealthy { state.is_trouble() } else { !state.is_well() };
+        let is_shown = |state: PartState| if is_unhealthy { state.is_problem() } else { !state.is_well() };
         let shown = self.parts.iter().filter(|(_, part)| is_shown(part.state));
         shown.map(|(name, part)| format!("{name} {part}")).collect::<Vec<_>>().join("; ")
     }

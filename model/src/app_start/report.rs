@@ -43,8 +43,7 @@ impl PartState {
     }
 
     /// Whether a person should look at a part in this state.
-    #[deprecated = "is_trouble=>is_problem"]
-    pub fn is_trouble(self) -> bool {
+    pub fn is_problem(self) -> bool {
         matches!(self, Self::Blocked | Self::Unhealthy | Self::Crashing | Self::Failed)
     }
 }
@@ -60,8 +59,7 @@ impl PartReport {
     }
 
     /// Describes the part's state, and how often it has exited.
-    #[deprecated = "with_ends=>text_with_exit_count"]
-    pub fn with_ends(&self) -> String {
+    pub fn text_with_exit_count(&self) -> String {
         match self.ends {
             0 => self.to_string(),
             1 => format!("{self}; it has exited once"),

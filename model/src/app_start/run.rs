@@ -18,8 +18,7 @@ const CRASH_LOOP_THRESHOLD: u32 = 5;
 
 /// A part's container, as the engine describes it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[deprecated = "SeenPart=>ObservedPart"]
-pub struct SeenPart {
+pub struct ObservedPart {
     /// Identifies the container's last start. `None` if it has never started.
     pub started_at: Option<String>,
     pub running: bool,
@@ -31,8 +30,7 @@ pub struct SeenPart {
 
 /// The result of a health test that the daemon has run itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[deprecated = "HealthAnswer=>HealthTestResult"]
-pub enum HealthAnswer {
+pub enum HealthTestResult {
     Passed,
     NoTest,
 }
@@ -110,7 +108,7 @@ impl PartRecord {
         self.recent_crashes(now_ms) >= CRASH_LOOP_THRESHOLD
     }
 
-    fn start(&mut self, observed: &SeenPart, start_number: u64, now_ms: u64) {
+    fn start(&mut self, observed: &ObservedPart, start_number: u64, now_ms: u64) {
         self.started_at.clone_from(&observed.started_at);
         self.stage = PartStage::Running;
         self.since_ms = now_ms;
@@ -122,7 +120,7 @@ impl PartRecord {
         self.test_failure.clear();
     }
 
-    fn end(&mut self, observed: &SeenPart, now_ms: u64) {
+    fn end(&mut self, observed: &ObservedPart, now_ms: u64) {
         let is_success = observed.exit_code == Some(0);
         let steady_ms = if is_success { STEADY_IF_SUCCEEDED_MS } else { STEADY_MS };
         if now_ms.saturating_sub(self.since_ms) >= steady_ms {
@@ -164,7 +162,7 @@ pub struct AppRun {
 
 impl AppRun {
     /// Begins a run. How the `observed` containers have ended before does not count.
-    pub fn begin(epoch: u64, observed: &BTreeMap<PartName, SeenPart>) -> Self {
+    pub fn begin(epoch: u64, observed: &BTreeMap<PartName, ObservedPart>) -> Self {
         let earlier = observed.iter().filter(|(_, part)| !part.running).map(|(name, part)| {
             (name.clone(), PartRecord { started_at: part.started_at.clone(), ..PartRecord::default() })
         });
@@ -185,14 +183,12 @@ impl AppRun {
     }
 
     /// Records that all parts are about to be stopped. Nothing starts in this run any more.
-    #[deprecated = "note_stop=>record_stop"]
-    pub fn note_stop(&mut self) {
+    pub fn record_stop(&mut self) {
         self.is_stopping = true;
     }
 
     /// Records that a part is about to be stopped in order to start again.
-    #[deprecated = "note_part_stop=>record_part_stop"]
-    pub fn note_part_stop(&mut self, part: &str) {
+    pub fn record_part_stop(&mut self, part: &str) {
         if let Some(record) = self.parts.get_mut(part).filter(|record| record.stage == PartStage::Running) {
             record.is_being_stopped = true;
         }
@@ -209,8 +205,7 @@ impl AppRun {
     }
 
     /// Records that a part's container is to be replaced. The part starts again, even if it had ended for good.
-    #[deprecated = "note_replacement=>record_replacement"]
-    pub fn note_replacement(&mut self, part: &str) {
+    pub fn record_replacement(&mut self, part: &str) {
         let Some(record) = self.parts.get_mut(part) else { return };
         record.has_completed = false;
         record.lacks_test = false;
@@ -224,8 +219,7 @@ impl AppRun {
     }
 
     /// Records that a part could not be started. It is tried again after a delay.
-    #[deprecated = "note_refusal=>record_refusal"]
-    pub fn note_refusal(&mut self, part: &str, error: &str, now_ms: u64) {
+    pub fn record_refusal(&mut self, part: &str, error: &str, now_ms: u64) {
         let record = self.parts.entry(part.to_owned()).or_default();
         if record.stage != PartStage::Running {
             record.stage = PartStage::Unstarted;
@@ -237,8 +231,7 @@ impl AppRun {
 
     /// Counts a job as completed without a start, because it has completed in an earlier run. It may have been waiting
     /// for a server, so it is held until [`Self::record_servers_ready`], or at most until `held_until_ms`.
-    #[deprecated = "note_skipped=>record_skipped"]
-    pub fn note_skipped(&mut self, part: &str, held_until_ms: u64) {
+    pub fn record_skipped(&mut self, part: &str, held_until_ms: u64) {
         self.starts += 1;
         let record = self.parts.entry(part.to_owned()).or_default();
         record.stage = PartStage::Succeeded;
@@ -253,8 +246,7 @@ impl AppRun {
         !self.is_stopping && self.record(part).is_held(now_ms)
     }
 
-    #[deprecated = "note_servers_ready=>record_servers_ready"]
-    pub fn note_servers_ready(&mut self, job: &str) {
+    pub fn record_servers_ready(&mut self, job: &str) {
         if let Some(record) = self.parts.get_mut(job) {
             record.held_until_ms = 0;
         }
@@ -280,21 +272,19 @@ impl AppRun {
     }
 
     /// Records the result of a health test that began while the part ran since `started_at`.
-    #[deprecated = "note_health=>record_health"]
-    pub fn note_health(&mut self, part: &str, started_at: &str, result: HealthAnswer) {
+    pub fn record_health(&mut self, part: &str, started_at: &str, result: HealthTestResult) {
         if self.running_since(part) != Some(started_at) {
             return;
         }
         let Some(record) = self.parts.get_mut(part) else { return };
         match result {
-            HealthAnswer::Passed => record.has_passed = true,
-            HealthAnswer::NoTest => record.lacks_test = true,
+            HealthTestResult::Passed => record.has_passed = true,
+            HealthTestResult::NoTest => record.lacks_test = true,
         }
     }
 
     /// Records, as one line, the error of a health test that began while the part ran since `started_at`.
-    #[deprecated = "note_test_failure=>record_test_failure"]
-    pub fn note_test_failure(&mut self, part: &str, started_at: &str, error: &str) {
+    pub fn record_test_failure(&mut self, part: &str, started_at: &str, error: &str) {
         if self.running_since(part) != Some(started_at) {
             return;
         }
@@ -314,13 +304,13 @@ impl AppRun {
     pub fn observe(
         &mut self,
         app: &AppSpec,
-        observed: &BTreeMap<PartName, SeenPart>,
+        observed: &BTreeMap<PartName, ObservedPart>,
         is_after_gap: bool,
         now_ms: u64,
     ) -> Vec<PartName> {
         let mut ended = Vec::new();
         let have_all_ended = is_after_gap && !observed.values().any(|part| part.running);
-        let missing = SeenPart::default();
+        let missing = ObservedPart::default();
         let start_number = self.starts + 1;
 
         for name in app.parts.keys() {

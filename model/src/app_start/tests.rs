@@ -18,7 +18,7 @@ fn part(restart: Restart, depends_on: &[(&str, Dependency)]) -> PartSpec {
 struct SimulatedApp {
     app: AppSpec,
     run: AppRun,
-    seen: BTreeMap<PartName, SeenPart>,
+    seen: BTreeMap<PartName, ObservedPart>,
     starts: u64,
     now_ms: u64,
 }
@@ -26,7 +26,7 @@ struct SimulatedApp {
 impl SimulatedApp {
     fn of<Name: ToString>(parts: impl IntoIterator<Item = (Name, PartSpec)>) -> Self {
         let parts: BTreeMap<_, _> = parts.into_iter().map(|(name, part)| (name.to_string(), part)).collect();
-        let seen = parts.keys().map(|name| (name.clone(), SeenPart::default())).collect();
+        let seen = parts.keys().map(|name| (name.clone(), ObservedPart::default())).collect();
         let run = AppRun::begin(1, &seen);
         Self { app: AppSpec { parts, ..AppSpec::default() }, run, seen, starts: 0, now_ms: 1_000_000 }
     }
@@ -44,7 +44,7 @@ impl SimulatedApp {
     fn running() -> Self {
         let mut sim = Self::usual(Restart::No);
         sim.step();
-        sim.record_test("db", HealthAnswer::Passed);
+        sim.record_test("db", HealthTestResult::Passed);
         sim.step();
         sim.end("migrate", 0);
         assert_eq!(sim.step(), ["web"]);
@@ -60,14 +60,15 @@ impl SimulatedApp {
     fn step(&mut self) -> Vec<PartName> {
         let decided = self.decide();
         for name in &decided.stop {
-            self.run.note_part_stop(name);
+            self.run.record_part_stop(name);
             self.end(name, 0);
         }
 
         for name in &decided.start {
             self.starts += 1;
             let started_at = Some(self.starts.to_string());
-            self.seen.insert(name.clone(), SeenPart { started_at, running: true, ..SeenPart::default() });
+            self.seen
+                .insert(name.clone(), ObservedPart { started_at, running: true, ..ObservedPart::default() });
         }
 
         self.decide();
@@ -91,9 +92,9 @@ impl SimulatedApp {
         delay_ms
     }
 
-    fn record_test(&mut self, name: &str, result: HealthAnswer) {
+    fn record_test(&mut self, name: &str, result: HealthTestResult) {
         let started_at = self.seen[name].started_at.clone().unwrap();
-        self.run.note_health(name, &started_at, result);
+        self.run.record_health(name, &started_at, result);
     }
 
     fn restart_daemon(&mut self) {
@@ -115,7 +116,7 @@ fn parts_start_together_as_soon_as_their_conditions_are_met() {
         "migrate is waiting for db to be healthy; web is waiting for migrate to complete"
     );
 
-    sim.record_test("db", HealthAnswer::Passed);
+    sim.record_test("db", HealthTestResult::Passed);
     assert_eq!(sim.step(), ["migrate"]);
     assert!(sim.step().is_empty());
     sim.end("migrate", 0);
@@ -127,8 +128,8 @@ fn parts_start_together_as_soon_as_their_conditions_are_met() {
 #[test]
 fn replaced_parts_start_again_in_their_order_and_the_others_keep_running() {
     let mut sim = SimulatedApp::running();
-    sim.run.note_replacement("migrate");
-    sim.run.note_replacement("web");
+    sim.run.record_replacement("migrate");
+    sim.run.record_replacement("web");
     assert_eq!(sim.decide().stop, BTreeSet::from(["web".to_owned()]));
     assert_eq!(sim.step(), ["migrate"]);
     assert!(sim.step().is_empty());
@@ -141,13 +142,13 @@ fn replaced_parts_start_again_in_their_order_and_the_others_keep_running() {
 fn a_job_runs_once_for_each_start_of_the_app_and_not_for_one_of_the_daemon() {
     let mut sim = SimulatedApp::usual(Restart::OnFailure);
     sim.step();
-    sim.record_test("db", HealthAnswer::Passed);
+    sim.record_test("db", HealthTestResult::Passed);
     sim.step();
     sim.end("migrate", 0);
     sim.restart_daemon();
     assert_eq!(sim.step(), ["web"], "it completed while the daemon was down");
 
-    sim.run.note_stop();
+    sim.run.record_stop();
     sim.end("web", 0);
     sim.now_ms += RESTART_BACKOFF.delay_ms(u32::MAX);
     sim.restart_daemon();
@@ -215,13 +216,13 @@ fn the_ends_of_a_part_are_counted_while_it_runs_again() {
     let parts = sim.decide().parts;
     assert!(parts["cache"].is_unsteady());
     assert_eq!(
-        parts["cache"].with_ends(),
+        parts["cache"].text_with_exit_count(),
         "is running again (ended with code 3); it has exited 2 times in a row"
     );
-    assert_eq!(parts["migrate"].with_ends(), "has completed");
+    assert_eq!(parts["migrate"].text_with_exit_count(), "has completed");
 
     sim.now_ms += STEADY_MS;
-    assert_eq!(sim.decide().parts["cache"].with_ends(), "is running");
+    assert_eq!(sim.decide().parts["cache"].text_with_exit_count(), "is running");
 }
 
 #[test]
@@ -273,7 +274,7 @@ fn an_app_says_which_failed_job_it_waits_for() {
     ] {
         let mut sim = SimulatedApp::usual(restart);
         sim.step();
-        sim.record_test("db", HealthAnswer::Passed);
+        sim.record_test("db", HealthTestResult::Passed);
         sim.step();
         sim.end("migrate", 1);
 
@@ -286,7 +287,7 @@ fn an_app_says_which_failed_job_it_waits_for() {
 fn waiting_for_the_health_of_a_part_without_a_test_is_an_error() {
     let mut sim = SimulatedApp::usual(Restart::No);
     sim.step();
-    sim.record_test("db", HealthAnswer::NoTest);
+    sim.record_test("db", HealthTestResult::NoTest);
     let decided = sim.decide();
     assert!(decided.detail().contains("has no health test: give db a `healthcheck:`"), "{decided:?}");
     assert_eq!((decided.parts["web"].state, decided.test.len()), (PartState::Blocked, 0));
@@ -298,16 +299,16 @@ fn a_passed_test_counts_only_for_its_start_and_until_the_engine_disagrees() {
     sim.step();
     let earlier = sim.seen["db"].started_at.clone().unwrap();
     sim.crash("db");
-    sim.run.note_health("db", &earlier, HealthAnswer::Passed);
+    sim.run.record_health("db", &earlier, HealthTestResult::Passed);
     assert_eq!(sim.decide().parts["db"].state, PartState::Runs);
 
-    sim.record_test("db", HealthAnswer::Passed);
+    sim.record_test("db", HealthTestResult::Passed);
     sim.seen.get_mut("db").unwrap().healthy = Some(false);
     let decided = sim.decide();
     assert_eq!(decided.parts["db"].state, PartState::Unhealthy);
     assert!(decided.start.is_empty() && decided.test.contains("db"));
 
-    sim.record_test("db", HealthAnswer::Passed);
+    sim.record_test("db", HealthTestResult::Passed);
     assert_eq!(sim.step(), ["migrate"]);
 }
 
@@ -316,14 +317,14 @@ fn the_output_of_a_failing_health_test_is_told_until_it_passes() {
     let mut sim = SimulatedApp::usual(Restart::No);
     sim.step();
     let started_at = sim.seen["db"].started_at.clone().unwrap();
-    sim.run.note_test_failure("db", &started_at, "curl:\r\n not found");
+    sim.run.record_test_failure("db", &started_at, "curl:\r\n not found");
     let waits = "is waiting for db to be healthy, whose health test has not passed (curl: not found)";
     assert_eq!(sim.decide().parts["migrate"].to_string(), waits);
 
     sim.seen.get_mut("db").unwrap().healthy = Some(false);
     assert_eq!(sim.decide().detail(), "db is unhealthy (curl: not found)");
 
-    sim.record_test("db", HealthAnswer::Passed);
+    sim.record_test("db", HealthTestResult::Passed);
     sim.decide();
     assert_eq!(sim.run.record("db").test_failure, "");
 }
@@ -355,7 +356,7 @@ fn a_dependant_starts_again_after_the_part_that_it_restarts_with() {
 #[test]
 fn a_refused_start_is_tried_again_after_a_pause() {
     let mut sim = SimulatedApp::of([("job", part(Restart::No, &[]))]);
-    sim.run.note_refusal("job", "no such program", sim.now_ms);
+    sim.run.record_refusal("job", "no such program", sim.now_ms);
     assert!(sim.step().is_empty());
     assert_eq!(sim.decide().detail(), "job is restarting (could not be started: no such program)");
     sim.now_ms += RESTART_BACKOFF.delay_ms(1);
@@ -429,7 +430,7 @@ let mut passed = BTreeSet::new();
                 }
                 (1, true) => sim.end(&name, 1),
                 (2, true) => {
-                    sim.record_test(&name, HealthAnswer::Passed);
+                    sim.record_test(&name, HealthTestResult::Passed);
                     passed.insert(name);
                 }
                 (3, _) => {
@@ -447,8 +448,8 @@ let mut passed = BTreeSet::new();
 fn a_skipped_job_lets_the_others_start() {
     let mut sim = SimulatedApp::usual(Restart::No);
     sim.step();
-    sim.record_test("db", HealthAnswer::Passed);
-    sim.run.note_skipped("migrate", 0);
+    sim.record_test("db", HealthTestResult::Passed);
+    sim.run.record_skipped("migrate", 0);
     assert!(sim.app.servers_awaited_through("migrate").is_empty(), "its database is healthy already");
     assert_eq!(sim.step(), ["web"]);
     assert_eq!(sim.decide().healthy(), Some(true));
@@ -460,7 +461,7 @@ fn a_job_that_is_stopped_with_its_app_has_not_succeeded() {
         let mut sim = SimulatedApp::of([("job", part(Restart::No, &[]))]);
         sim.step();
         if is_stopped {
-            sim.run.note_stop();
+            sim.run.record_stop();
         }
         sim.end("job", 0);
         sim.decide();
@@ -516,14 +517,14 @@ fn a_skipped_job_holds_the_others_until_its_server_is_ready_but_not_for_ever() {
         assert_eq!(sim.step(), ["db"]);
 
         let until_ms = sim.now_ms + 5000;
-        sim.run.note_skipped("wait-db", until_ms);
+        sim.run.record_skipped("wait-db", until_ms);
         sim.restart_daemon();
         let held = sim.decide();
         assert_eq!((held.start.len(), held.healthy(), held.next_ms), (0, None, Some(until_ms)));
         assert!(held.detail().contains("for db to be ready"), "{}", held.detail());
 
         if is_ready {
-            sim.run.note_servers_ready("wait-db");
+            sim.run.record_servers_ready("wait-db");
         } else {
             sim.now_ms = until_ms;
         }

@@ -4,7 +4,7 @@ use super::{Applied, refuse};
 use crate::backup::Subject;
 use crate::backup_check::{BackupCheck, BackupVerdict};
 use crate::command::Outcome;
-use crate::disaster_recovery::RESTORES_APART;
+use crate::disaster_recovery::RESTORE_NUMBER_GAP;
 use crate::event::{RestoreEvent, RestoreStep};
 use crate::name::{NodeId, ServiceName, UnixMs, VolumeName};
 use crate::refusal::RestoreRefusal;
@@ -29,7 +29,7 @@ pub struct Survivor {
 impl State {
     /// Holds the services of a home that was just rescued, whose state may be months old.
     pub fn check_backups_after_rescue(&mut self, at: UnixMs, survivor: &Survivor) {
-        self.restores_begun += RESTORES_APART;
+        self.restores_begun += RESTORE_NUMBER_GAP;
         self.forget_last_backups();
 
         let services: BTreeSet<ServiceName> = self.volumes.values().map(|it| it.service.clone()).collect();

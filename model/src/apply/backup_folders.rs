@@ -1,7 +1,7 @@
 //! The folders in which friends keep a service's backups. A service that gets another name in home.yaml goes on in the
 //! folder that it had, so its backups follow it.
 
-use crate::backup::{HOME_ITSELF, NOT_FOLDERS, Subject};
+use crate::backup::{HOME_ITSELF, RESERVED_FOLDER_NAMES, Subject};
 use crate::name::ServiceName;
 use crate::spec::HomeSpec;
 use crate::state::{State, declared_service_of};
@@ -30,7 +30,7 @@ impl State {
             // A service that takes the place of several can't go on in the folder of each.
             let is_only_predecessor = renamed.values().filter(|other| *other == new).count() == 1;
             let may_have_backups = self.is_backed_up(old) || self.unrestored.contains_key(old);
-            let are_folders = [old, new].iter().all(|name| !NOT_FOLDERS.contains(&name.as_str()));
+            let are_folders = [old, new].iter().all(|name| !RESERVED_FOLDER_NAMES.contains(&name.as_str()));
             is_only_predecessor && may_have_backups && are_folders
         };
         let following = renamed.iter().filter(|(old, new)| follows(old, new));

@@ -40,7 +40,7 @@ impl State {
         self.end_inherited_heating(spec);
         self.end_superseded_mail_passwords(spec);
         self.rename_accounts(spec);
-        self.note_undeclared_mail_accounts(spec);
+        self.record_undeclared_mail_accounts(spec);
         self.keep_former_mail_hosts(spec);
         self.rename_backups(spec);
         self.forget_removed_places(at, spec);
@@ -122,7 +122,7 @@ impl State {
                 active: None,
                 phase: Phase::Run,
                 since_ms: at,
-                wish: None,
+                requested_move: None,
                 moved_ms: Vec::new(),
                 avoid: BTreeMap::new(),
                 moving: None,

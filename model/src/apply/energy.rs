@@ -12,8 +12,7 @@ use std::sync::Arc;
 const FORMER_LEDGERS_MAX: usize = 16;
 
 impl State {
-    #[deprecated = "note_energy=>record_energy"]
-    pub(super) fn note_energy(&mut self, node: NodeId, update: &Ledger) -> Applied {
+    pub(super) fn record_energy(&mut self, node: NodeId, update: &Ledger) -> Applied {
         let Some(member) = self.members.get(&node).filter(|member| member.role == Role::Radiator) else {
             return refuse(HeatRefusal::NoRadiator { name: self.name_of(node) });
         };
@@ -41,7 +40,7 @@ mod tests {
     use crate::testing::{done, join, joined};
 
     fn record_command(node: NodeId, total_kwh: f64) -> Command {
-        Command::NoteEnergy { node, ledger: Ledger { total_kwh, ..Ledger::default() } }
+        Command::RecordEnergy { node, ledger: Ledger { total_kwh, ..Ledger::default() } }
     }
 
     #[test]

@@ -99,7 +99,7 @@ impl State {
             identity: identity.clone(),
             words: words.clone(),
             confirmed_ms: None,
-            claims: None,
+            claimed_generation: None,
             kit_claims: Vec::new(),
         };
         self.friends.insert(home.clone(), friend);
@@ -202,24 +202,25 @@ impl State {
         generation: u64,
     ) -> Applied {
         let Some(friend) = self.friends.get_mut(home) else { return unknown_friend(home) };
-        if generation <= friend.identity.generation || friend.claims.is_some_and(|known| known >= generation)
+        if generation <= friend.identity.generation
+            || friend.claimed_generation.is_some_and(|known| known >= generation)
         {
             return Ok(Outcome::Done);
         }
 
-        friend.claims = Some(generation);
+        friend.claimed_generation = Some(generation);
         self.record(at, FriendEvent::RecoveryClaimed { friend: home.clone(), generation });
         Ok(Outcome::Done)
     }
 
     pub(super) fn confirm_generation(&mut self, at: UnixMs, home: &HomeName, generation: u64) -> Applied {
         let Some(friend) = self.friends.get_mut(home) else { return unknown_friend(home) };
-        if friend.claims != Some(generation) {
+        if friend.claimed_generation != Some(generation) {
             return refuse(FriendRefusal::RecoveryNotClaimed(home.clone()));
         }
 
         friend.identity.generation = generation;
-        friend.claims = None;
+        friend.claimed_generation = None;
         self.record(at, FriendEvent::RecoveryConfirmed { friend: home.clone() });
         Ok(Outcome::Done)
     }
@@ -252,8 +253,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    #[deprecated = "note_kit=>record_kit_use"]
-    pub(super) fn note_kit(
+    pub(super) fn record_kit_use(
         &mut self,
         printed_ms: Option<UnixMs>,
         rehearsed_ms: Option<UnixMs>,
@@ -266,8 +266,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    #[deprecated = "note_backup=>record_backup"]
-    pub(super) fn note_backup(
+    pub(super) fn record_backup(
         &mut self,
         at: UnixMs,
         subject: &Subject,
@@ -292,7 +291,7 @@ impl State {
             self.record_shrinking(at, service, friend, was, record);
         }
         if record.made.is_some() && record.made != was.made {
-            self.backup_days.note(subject, friend, at);
+            self.backup_days.record(subject, friend, at);
         }
 
         self.backups.entry(subject.clone()).or_default().insert(friend.clone(), record.clone());
@@ -303,7 +302,7 @@ impl State {
             self.forget_kept_backups_at(service, friend);
         }
         if is_spread {
-            self.note_forgotten_spread(at, subject, was, record);
+            self.record_forgotten_spread(at, subject, was, record);
         }
         Ok(Outcome::Done)
     }

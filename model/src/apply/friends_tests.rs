@@ -209,7 +209,7 @@ fn a_friends_higher_generation_is_reported_once_and_accepted_only_by_a_person() 
     let mails = |state: &State| state.events.iter().filter(|e| e.fact.weight() == Weight::Mail).count();
     let before = mails(&state);
     for _ in 0..2 {
-        done(&mut state, Command::HearGeneration { home: home("alice"), generation: 3 });
+        done(&mut state, Command::RecordFriendGeneration { home: home("alice"), generation: 3 });
     }
     assert_eq!(mails(&state), before + 1);
     assert_eq!(state.friends[&home("alice")].identity.generation, 1);
@@ -223,13 +223,13 @@ fn a_friends_higher_generation_is_reported_once_and_accepted_only_by_a_person() 
 
     done(&mut state, Command::ConfirmGeneration { home: home("alice"), generation: 3 });
     let alice = &state.friends[&home("alice")];
-    assert_eq!((alice.identity.generation, alice.claims), (3, None));
+    assert_eq!((alice.identity.generation, alice.claimed_generation), (3, None));
 }
 
 fn record_command(was: &BackupRecord, record: &BackupRecord) -> Command {
     let was = Box::new(was.clone());
     let record = Box::new(record.clone());
-    Command::NoteBackup { subject: Subject::Service(mail()), friend: home("alice"), was, record }
+    Command::RecordBackup { subject: Subject::Service(mail()), friend: home("alice"), was, record }
 }
 
 #[test]
@@ -260,7 +260,7 @@ fn a_shrinking_is_notified_once_although_each_place_sees_it() {
 
     let weights = ["alice", "carol"].map(|friend| {
         for (was, record) in [(BackupRecord::default(), of_size(900)), (of_size(900), of_size(3))] {
-            state.note_backup(1000, &Subject::Service(mail()), &home(friend), &was, &record).unwrap();
+            state.record_backup(1000, &Subject::Service(mail()), &home(friend), &was, &record).unwrap();
         }
         last_fact(&state).weight()
     });
@@ -277,7 +277,7 @@ fn a_kit_is_set_once_and_no_person_sets_its_secret() {
         key: PublicKey([n; 32]),
         split: None,
     };
-    let record_command = |printed_ms, split| Command::NoteKit { printed_ms, rehearsed_ms: None, split };
+    let record_command = |printed_ms, split| Command::RecordKit { printed_ms, rehearsed_ms: None, split };
     let set = |was: Option<u8>, n| Command::SetKit {
         was: was.map(|n| PublicKey([n; 32])),
         record: record(n),
@@ -325,7 +325,7 @@ fn a_friend_is_not_removed_if_a_spread_backup_would_be_lost_with_it() {
     let record = Box::new(BackupRecord { spread: Some(Box::new(spread)), ..BackupRecord::default() });
     let subject = Subject::Service(mail());
     let friend = HomeName::spread();
-    done(&mut state, Command::NoteBackup { subject, friend, was: Box::default(), record });
+    done(&mut state, Command::RecordBackup { subject, friend, was: Box::default(), record });
 
     let lost = BackupEvent::SharesLost {
         subject: Subject::Service(mail()),
@@ -358,7 +358,7 @@ fn spread_over_five(change: impl Fn(&mut crate::spread::SpreadRecord)) -> State 
     let record = Box::new(BackupRecord { spread: Some(Box::new(spread)), ..BackupRecord::default() });
     let subject = Subject::Service(mail());
     let friend = HomeName::spread();
-    done(&mut state, Command::NoteBackup { subject, friend, was: Box::default(), record });
+    done(&mut state, Command::RecordBackup { subject, friend, was: Box::default(), record });
     state
 }
 
@@ -368,7 +368,7 @@ fn friends_that_are_away_do_not_make_up_for_one_that_is_removed() {
     for lacks in [0, 1] {
         let mut state = spread_over_five(|spread| {
             spread.holders.values_mut().skip(3).for_each(|holder| holder.is_away = true);
-            spread.holders.get_mut("a").unwrap().lacks = lacks;
+            spread.holders.get_mut("a").unwrap().missing_files = lacks;
         });
         for name in ["a", "b"] {
             refused(&mut state, 1000, remove(name), "`thermidor backup forget mail --at spread`");
@@ -393,7 +393,7 @@ fn the_heads_of_a_forgotten_spread_backup_stay_void() {
         let record = Box::new(record);
         done(
             &mut state,
-            Command::NoteBackup { subject: subject.clone(), friend: friend.clone(), was, record },
+            Command::RecordBackup { subject: subject.clone(), friend: friend.clone(), was, record },
         );
     };
 

@@ -18,15 +18,13 @@ impl State {
     }
 
     /// Whether `mqtt:` says nothing about Home Assistant, and the household has not been notified of that yet.
-    #[deprecated = "may_tell_of_assistant=>may_notify_of_assistant"]
-    pub fn may_tell_of_assistant(&self) -> bool {
+    pub fn may_notify_of_assistant(&self) -> bool {
         let mqtt = self.spec().and_then(|spec| spec.heating.mqtt.as_ref());
-        !self.has_told_of_assistant && mqtt.is_some_and(|mqtt| !mqtt.mentions_home_assistant())
+        !self.has_warned_of_assistant && mqtt.is_some_and(|mqtt| !mqtt.mentions_home_assistant())
     }
 
-    #[deprecated = "tell_of_assistant=>notify_of_assistant"]
-    pub(super) fn tell_of_assistant(&mut self, at: UnixMs) -> Applied {
-        if !self.may_tell_of_assistant() {
+    pub(super) fn notify_of_assistant(&mut self, at: UnixMs) -> Applied {
+        if !self.may_notify_of_assistant() {
             return refuse(HeatRefusal::AssistantIsKnown);
         }
 
@@ -34,7 +32,7 @@ impl State {
             Some(_) => HeatEvent::AssistantInherited,
             None => HeatEvent::AssistantFound,
         };
-        self.has_told_of_assistant = true;
+        self.has_warned_of_assistant = true;
         self.record(at, event);
         Ok(Outcome::Done)
     }
@@ -81,7 +79,7 @@ mod tests {
     }
 
     fn notify(state: &mut State) -> Option<Fact> {
-        let outcome = state.apply(&Proposal { at_ms: 0, command: Command::TellOfHomeAssistant });
+        let outcome = state.apply(&Proposal { at_ms: 0, command: Command::NotifyOfHomeAssistant });
         (outcome == Outcome::Done).then(|| last_fact(state).clone())
     }
 

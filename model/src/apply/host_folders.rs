@@ -3,7 +3,7 @@
 use super::{Applied, refuse};
 use crate::command::Outcome;
 use crate::event::ServiceEvent;
-use crate::folder_observation::{FolderLook, KnownFolder};
+use crate::folder_observation::{FolderObservation, KnownFolder};
 use crate::name::{NodeId, ServiceName, UnixMs};
 use crate::refusal::ServiceRefusal;
 use crate::state::State;
@@ -22,13 +22,12 @@ impl State {
         &self,
         app: &ServiceName,
         node: NodeId,
-    ) -> BTreeMap<String, Option<FolderLook>> {
+    ) -> BTreeMap<String, Option<FolderObservation>> {
         let folders = self.host_folders_of(app).into_iter();
-        folders.map(|(path, known)| (path.to_owned(), known.map(|known| known.least_on(node)))).collect()
+        folders.map(|(path, known)| (path.to_owned(), known.map(|known| known.required_on(node)))).collect()
     }
 
-    #[deprecated = "note_host_folder=>record_host_folder"]
-    pub(super) fn note_host_folder(
+    pub(super) fn record_host_folder(
         &mut self,
         at: UnixMs,
         app: &ServiceName,
@@ -90,18 +89,19 @@ mod tests {
         done(state, command);
     }
 
-    fn record_command(summary: &FolderLook) -> Command {
+    fn record_command(summary: &FolderObservation) -> Command {
         let now = KnownFolder::first(summary);
-        Command::NoteHostFolder { app: photos(), path: USB.into(), was: None, now, accepted_on: None }
+        Command::RecordHostFolder { app: photos(), path: USB.into(), was: None, now, accepted_on: None }
     }
 
     #[test]
     fn the_first_look_stays_for_as_long_as_the_volume_does() {
         let mut state = joined(1);
-        let disk = FolderLook::new(USB, true);
+        let disk = FolderObservation::new(USB, true);
         apply(&mut state, home_with_app("photos", app()));
         done(&mut state, record_command(&disk));
-        let late = state.apply(&Proposal { at_ms: 0, command: record_command(&FolderLook::default()) });
+        let late =
+            state.apply(&Proposal { at_ms: 0, command: record_command(&FolderObservation::default()) });
         assert!(matches!(&late, Outcome::Refused(refusal) if refusal.is_stale()), "{late:?}");
 
         apply(&mut state, home_spec(1));

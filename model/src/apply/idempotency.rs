@@ -17,7 +17,7 @@ impl State {
             return Ok(outcome.clone());
         }
 
-        let outcome = self.decide(at, command)?;
+        let outcome = self.dispatch_command(at, command)?;
         self.once.push_back((number, outcome.clone()));
         while self.once.len() > ONCE_MAX {
             self.once.pop_front();

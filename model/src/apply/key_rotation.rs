@@ -18,8 +18,7 @@ impl Keys {
 
 impl State {
     /// Returns the radiators that do not have the current keys yet.
-    #[deprecated = "without_keys=>radiators_without_keys"]
-    pub fn without_keys(&self) -> Vec<NodeId> {
+    pub fn radiators_without_keys(&self) -> Vec<NodeId> {
         let radiators = self.members.iter().filter(|(_, m)| m.role == Role::Radiator);
         radiators.map(|(id, _)| *id).filter(|id| !self.keys.holders.contains(id)).collect()
     }
@@ -27,7 +26,7 @@ impl State {
     /// Whether enough radiators hold the current home key to seal secrets under it: two, or the only one.
     pub fn keys_are_safe(&self) -> bool {
         let radiators = self.members.values().filter(|m| m.role == Role::Radiator).count();
-        let holders = radiators - self.without_keys().len();
+        let holders = radiators - self.radiators_without_keys().len();
         holders >= radiators.min(2)
     }
 
@@ -75,8 +74,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    #[deprecated = "holds_keys=>record_key_holder"]
-    pub(super) fn holds_keys(&mut self, node: NodeId, number: u64) -> Applied {
+    pub(super) fn record_key_holder(&mut self, node: NodeId, number: u64) -> Applied {
         if number != self.keys.number {
             return refuse(MemberRefusal::KeysChanged { number: self.keys.number });
         }

@@ -172,7 +172,7 @@ impl State {
         }
 
         let is_rival = !friend.kit_claims.is_empty();
-        friend.kit_claims.push(KitClaim { heard_ms: at, ..claim.clone() });
+        friend.kit_claims.push(KitClaim { received_ms: at, ..claim.clone() });
         self.record(
             at,
             FriendEvent::KitClaimed { friend: home.clone(), words: claim.words.clone(), is_rival },

@@ -71,11 +71,16 @@ fn accepted(friend: &str, n: u8) -> Command {
 }
 
 fn claim(n: u8, word: &str) -> KitClaim {
-    KitClaim { key: PublicKey([n; 32]), transport: PublicKey([n + 100; 32]), words: words(word), heard_ms: 0 }
+    KitClaim {
+        key: PublicKey([n; 32]),
+        transport: PublicKey([n + 100; 32]),
+        words: words(word),
+        received_ms: 0,
+    }
 }
 
 fn report_kit(claim: KitClaim) -> Command {
-    Command::HearKit { home: home("alice"), claim }
+    Command::RecordFriendKit { home: home("alice"), claim }
 }
 
 fn confirm(word: &str) -> Command {
@@ -158,7 +163,7 @@ fn removing_a_friend_ends_the_wait_for_its_acceptance() {
 fn the_kit_before_stays_until_the_new_one_opens_each_spread_backup_or_that_is_forgotten() {
     use crate::backup::{BackupRecord, Subject};
     let spread = BackupRecord { spread: Some(Box::default()), ..BackupRecord::default() };
-    let record_backup = |was: &BackupRecord, record: &BackupRecord| Command::NoteBackup {
+    let record_backup = |was: &BackupRecord, record: &BackupRecord| Command::RecordBackup {
         subject: Subject::Service(crate::testing::mail()),
         friend: HomeName::spread(),
         was: Box::new(was.clone()),
@@ -244,7 +249,7 @@ fn a_friends_new_kit_is_reported_and_applied_only_after_a_person_confirms_it() {
         done(&mut state, report_kit(claim(31, "new")));
     }
     let alice = &state.friends[&home("alice")];
-    assert_eq!((&alice.identity, alice.kit_claims.len(), alice.kit_claims[0].heard_ms), (&known, 1, 50));
+    assert_eq!((&alice.identity, alice.kit_claims.len(), alice.kit_claims[0].received_ms), (&known, 1, 50));
     let claimed = FriendEvent::KitClaimed { friend: home("alice"), words: words("new"), is_rival: false };
     assert_eq!(*last_fact(&state), claimed.into());
 
@@ -258,7 +263,7 @@ fn a_friends_new_kit_is_reported_and_applied_only_after_a_person_confirms_it() {
     done(&mut state, report_kit(claim(31, "new")));
     assert!(state.friends[&home("alice")].kit_claims.is_empty());
 
-    let nobody = Command::HearKit { home: home("dave"), claim: claim(31, "new") };
+    let nobody = Command::RecordFriendKit { home: home("dave"), claim: claim(31, "new") };
     refused(&mut state, nobody, "thermidor friend ls");
     refused(
         &mut state,

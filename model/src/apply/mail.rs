@@ -3,8 +3,8 @@
 use super::{Applied, refuse};
 use crate::command::Outcome;
 use crate::event::{MailEvent, MailEventKind};
-use crate::mail::dkim::{DKIM_SECRETS, DkimChange};
-use crate::mail::imports::{IMPORT_SECRETS, ImportsChange, import_secret};
+use crate::mail::dkim::{DKIM_SECRET_PREFIX, DkimChange};
+use crate::mail::imports::{IMPORT_SECRET_PREFIX, ImportsChange, import_secret};
 use crate::mail::{MailChange, MailView};
 use crate::name::{ServiceName, UnixMs};
 use crate::refusal::MailRefusal;
@@ -83,7 +83,8 @@ impl State {
         let running = self.mail.values().flat_map(|records| records.imports.running());
         let needed: Vec<String> =
             running.map(|job| import_secret(job.id)).chain(self.dkim_secrets()).collect();
-        let is_mail_secret = |name: &str| name.starts_with(IMPORT_SECRETS) || name.starts_with(DKIM_SECRETS);
+        let is_mail_secret =
+            |name: &str| name.starts_with(IMPORT_SECRET_PREFIX) || name.starts_with(DKIM_SECRET_PREFIX);
         self.secrets.retain(|name, _| !is_mail_secret(name) || needed.contains(name));
     }
 }

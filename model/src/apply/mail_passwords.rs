@@ -20,8 +20,7 @@ struct EarlierPassword {
 
 impl State {
     /// Carries out a command that may give an account another password, and ends that account's app passwords if so.
-    #[deprecated = "minding_passwords=>with_password_check"]
-    pub(super) fn minding_passwords(
+    pub(super) fn with_password_check(
         &mut self,
         at: UnixMs,
         command: impl FnOnce(&mut Self) -> Applied,

@@ -115,8 +115,7 @@ impl State {
     ///
     /// Only the primary of a volume drops unreachable radiators from the in-sync set, so a volume without a primary
     /// keeps them.
-    #[deprecated = "last_answering=>volumes_reachable_only_on"]
-    pub fn last_answering(
+    pub fn volumes_reachable_only_on(
         &self,
         node: NodeId,
         is_reachable: impl Fn(NodeId) -> bool,
@@ -163,7 +162,7 @@ impl State {
         }
         for service in self.services.values_mut() {
             service.avoid.remove(&node);
-            service.wish = service.wish.filter(|to| *to != node);
+            service.requested_move = service.requested_move.filter(|to| *to != node);
         }
         if self.address.holder == Some(node) {
             self.address.holder = None;
@@ -174,7 +173,7 @@ impl State {
         self.forget_keys();
         self.forget_removals();
         self.record(at, MemberEvent::Left { name: name.clone() });
-        self.memory.note_departure(name);
+        self.memory.record_departure(name);
         Ok(Outcome::Done)
     }
 
@@ -207,10 +206,10 @@ impl State {
         self.tie_round = None;
         self.former_replicas.clear();
         self.rescued_replicas.clear();
-        self.note_rescue(at);
+        self.record_rescue(at);
 
         let gone: Vec<NodeId> = self.members.keys().filter(|n| !remain.contains(n)).copied().collect();
-        let later_writes: Vec<_> = gone.iter().filter_map(|node| self.may_have_later_writes(*node)).collect();
+        let later_writes: Vec<_> = gone.iter().filter_map(|node| self.possible_later_writes(*node)).collect();
         for later in later_writes {
             self.record(at, MemberEvent::LeftOut(later));
         }
@@ -265,8 +264,7 @@ impl State {
 
     /// Returns the volumes for which a member that a rescue leaves out was in sync too. A person must know of them,
     /// because the members that remain may have been dropped from the in-sync sets without knowing it.
-    #[deprecated = "may_have_later_writes=>possible_later_writes"]
-    pub fn may_have_later_writes(&self, node: NodeId) -> Option<LaterWrites> {
+    pub fn possible_later_writes(&self, node: NodeId) -> Option<LaterWrites> {
         let shared = |v: &Volume| !v.driver.is_folder() && v.in_sync.contains(&node) && v.in_sync.len() > 1;
         let volumes =
             Vec::from_iter(self.volumes.iter().filter(|(_, v)| shared(v)).map(|(name, _)| name.clone()));

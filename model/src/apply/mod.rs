@@ -63,7 +63,7 @@ fn no_member<T>(node: NodeId) -> Result<T, Refusal> {
 impl State {
     /// Applies one proposal. A refused one leaves the state as it was.
     pub fn apply(&mut self, proposal: &Proposal) -> Outcome {
-        let applied = self.decide(proposal.at_ms, &proposal.command);
+        let applied = self.dispatch_command(proposal.at_ms, &proposal.command);
         if applied.is_ok() {
             // Many commands can make these steps due, so they follow every command.
             self.reassign_volumes();
@@ -78,8 +78,7 @@ impl State {
 
     /// Passes a command to its handler. Every handler checks first and changes afterwards, so that a refusal leaves the
     /// state as it was.
-    #[deprecated = "decide=>dispatch_command"]
-    fn decide(&mut self, at: UnixMs, command: &Command) -> Applied {
+    fn dispatch_command(&mut self, at: UnixMs, command: &Command) -> Applied {
         if self.is_blocked(command)
             && let Some(refusal) = self.superseded_refusal()
         {
@@ -100,7 +99,7 @@ impl State {
             Command::ChangeKeys { number_was, authority_pem, home_key_hash } => {
                 self.change_keys(at, *number_was, authority_pem, home_key_hash)
             }
-            Command::HoldsKeys { node, number } => self.holds_keys(*node, *number),
+            Command::HoldsKeys { node, number } => self.record_key_holder(*node, *number),
             Command::Reseal { number, secrets_was, secrets } => {
                 self.reseal(at, *number, secrets_was, secrets)
             }
@@ -111,15 +110,15 @@ impl State {
             Command::On { node } => self.turn_on(at, *node),
 
             Command::Declare { revision_was, text, spec, keep_overrides, not_grown, sealed } => self
-                .minding_passwords(at, |state| {
+                .with_password_check(at, |state| {
                     state.with_declared_secrets(sealed, |state| {
                         state.declare(at, *revision_was, text, spec, *keep_overrides, not_grown)
                     })
                 }),
             Command::SealDeclaration { declared, values } => self.seal_declaration(declared, values),
-            Command::Target { radiator, celsius } => self.target(at, radiator, *celsius),
+            Command::Target { radiator, celsius } => self.set_target(at, radiator, *celsius),
             Command::TargetUntil { radiator, celsius, until_ms } => {
-                self.target_until(at, radiator, *celsius, *until_ms)
+                self.set_target_until(at, radiator, *celsius, *until_ms)
             }
 
             Command::ExtendLeases { number } => self.extend_leases(*number),
@@ -133,13 +132,13 @@ impl State {
             Command::SetMode { mode } => self.set_mode(at, *mode),
             Command::SetHeat { radiator, on } => self.set_heat(at, radiator, *on),
             Command::SetTimeZone { zone, moved } => self.set_time_zone(at, zone, moved),
-            Command::TellOfHomeAssistant => self.tell_of_assistant(at),
+            Command::NotifyOfHomeAssistant => self.notify_of_assistant(at),
 
             Command::SetStopped { service, stopped } => self.set_stopped(at, service, *stopped),
             Command::SetPartStopped { app, part, stopped } => self.set_part_stopped(at, app, part, *stopped),
             Command::RepeatJobs { app, jobs, due } => self.repeat_jobs(app, jobs, *due),
-            Command::NoteRun { service, node, epoch } => self.note_run(service, *node, *epoch),
-            Command::NoteCompletion { service, run } => self.note_completion(service, run),
+            Command::RecordRun { service, node, epoch } => self.record_run(service, *node, *epoch),
+            Command::RecordCompletion { service, run } => self.record_completion(service, run),
             Command::HoldApp { id, hold } => self.hold_app(*id, hold),
             Command::ReleaseApp { id } => self.release_app(*id),
 
@@ -151,11 +150,11 @@ impl State {
                 self.agree_part_version(service, *epoch, part, image)
             }
             Command::Update { service, order } => self.update(at, service, order),
-            Command::NoteUpgrade { node, release, error } => {
-                self.note_upgrade(at, *node, release, error.as_deref())
+            Command::RecordUpgrade { node, release, error } => {
+                self.record_upgrade(at, *node, release, error.as_deref())
             }
 
-            Command::SetSecret { name, sealed } => self.minding_passwords(at, |state| {
+            Command::SetSecret { name, sealed } => self.with_password_check(at, |state| {
                 let outcome = state.set_secret(name, sealed.as_ref())?;
                 state.replace_made_mail_accounts(|_, settings, account| {
                     settings.accounts[account].password.0 == *name
@@ -163,18 +162,18 @@ impl State {
                 Ok(outcome)
             }),
             Command::SetMailAccount { service, account, value, reopen } => self
-                .minding_passwords(at, |state| {
+                .with_password_check(at, |state| {
                     state.set_mail_account(service, account, value.as_ref(), *reopen)
                 }),
             Command::Mail { service, change } => self.change_mail(at, service, change),
             Command::WebAutoUpdate { service, change } => self.change_web_auto_update(at, service, change),
 
-            Command::Wish { service, to } => self.request_move(service, *to),
-            Command::ForgetWish { service, to, why: hindrance } => {
+            Command::RequestMove { service, to } => self.request_move(service, *to),
+            Command::ForgetMoveRequest { service, to, hindrance } => {
                 self.drop_move_request(at, service, *to, hindrance.as_ref())
             }
-            Command::Activate { service, epoch_was, to, sets, why, reason } => {
-                self.activate(at, service, *epoch_was, *to, sets, *why, reason)
+            Command::Activate { service, epoch_was, to, sets, cause, reason } => {
+                self.activate(at, service, *epoch_was, *to, sets, *cause, reason)
             }
             Command::Stop { service, epoch_was, next, reason } => {
                 self.stop(at, service, *epoch_was, *next, reason)
@@ -201,10 +200,10 @@ impl State {
                 self.promote(at, volume, *epoch, *set_was, *node, positions)
             }
             Command::RemoveVolume { volume } => self.remove_volume(at, volume),
-            Command::ImageRemoved { volume, node, id } => self.image_removed(at, volume, *node, *id),
+            Command::ImageRemoved { volume, node, id } => self.record_image_removal(at, volume, *node, *id),
             Command::DataArrived { app, epoch, contents } => self.data_arrived(at, app, *epoch, contents),
-            Command::NoteHostFolder { app, path, was, now, accepted_on } => {
-                self.note_host_folder(at, app, path, (was.as_ref(), now), *accepted_on)
+            Command::RecordHostFolder { app, path, was, now, accepted_on } => {
+                self.record_host_folder(at, app, path, (was.as_ref(), now), *accepted_on)
             }
 
             Command::Restore { service, order } => self.restore(at, service, order),
@@ -231,11 +230,11 @@ impl State {
             Command::SetMailCertificate { host, issued_was_ms, certificate, sealed } => {
                 self.set_mail_certificate(at, host, *issued_was_ms, certificate, sealed)
             }
-            Command::NoteAcmeAccount { url } => {
+            Command::RecordAcmeAccount { url } => {
                 self.acme_account = Some(url.clone());
                 Ok(Outcome::Done)
             }
-            Command::NoteSiteRecords { name, own } => {
+            Command::RecordSiteRecords { name, own } => {
                 match own {
                     Some(own) => self.site_records.insert(name.clone(), own.clone()),
                     None => self.site_records.remove(name),
@@ -243,15 +242,15 @@ impl State {
                 Ok(Outcome::Done)
             }
 
-            Command::HearGateway { offer } => self.record_gateway_offer(at, offer),
-            Command::HearGeneration { home, generation } => {
+            Command::RecordGatewayOffer { offer } => self.record_gateway_offer(at, offer),
+            Command::RecordFriendGeneration { home, generation } => {
                 self.record_friend_generation(at, home, *generation)
             }
             Command::ConfirmGeneration { home, generation } => self.confirm_generation(at, home, *generation),
 
             Command::SetKit { was, record, sealed } => self.set_kit(at, *was, record, sealed),
-            Command::NoteKit { printed_ms, rehearsed_ms, split } => {
-                self.note_kit(*printed_ms, *rehearsed_ms, *split)
+            Command::RecordKit { printed_ms, rehearsed_ms, split } => {
+                self.record_kit_use(*printed_ms, *rehearsed_ms, *split)
             }
             Command::ReplaceKit { was, record, sealed, before, waiting } => {
                 self.replace_kit(at, *was, record, sealed, before, waiting)
@@ -259,18 +258,18 @@ impl State {
             Command::AnnouncedKit { friend, key } => self.friend_received_kit_notice(at, friend, *key),
             Command::TookKit { friend, key } => self.friend_accepted_kit(at, friend, *key),
             Command::KitOpensSpread { folder, key } => self.kit_opens_spread(at, folder, *key),
-            Command::HearKit { home, claim } => self.record_friend_kit(at, home, claim),
+            Command::RecordFriendKit { home, claim } => self.record_friend_kit(at, home, claim),
             Command::ConfirmKit { home, words } => self.confirm_kit(at, home, words),
 
-            Command::NoteBackup { subject, friend, was, record } => {
-                self.note_backup(at, subject, friend, was, record)
+            Command::RecordBackup { subject, friend, was, record } => {
+                self.record_backup(at, subject, friend, was, record)
             }
             Command::KeepBackups { service, order } => {
                 self.change_kept_backups(at, service, order);
                 Ok(Outcome::Done)
             }
 
-            Command::NoteEnergy { node, ledger } => self.note_energy(*node, ledger),
+            Command::RecordEnergy { node, ledger } => self.record_energy(*node, ledger),
             Command::StandDown { generation, since_ms, from } => {
                 self.stand_down(at, *generation, *since_ms, from)
             }

@@ -12,8 +12,7 @@ impl Mode {
     pub const ALL: [Self; 4] = [Self::Home, Self::Away, Self::Holiday, Self::Summer];
 
     /// Returns the name that people type and read.
-    #[deprecated = "word=>name"]
-    pub fn word(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Home => "home",
             Self::Away => "away",
@@ -22,9 +21,8 @@ impl Mode {
         }
     }
 
-    #[deprecated = "from_word=>from_name"]
-    pub fn from_word(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|mode| mode.word() == name)
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|mode| mode.name() == name)
     }
 }
 

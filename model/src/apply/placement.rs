@@ -54,7 +54,7 @@ impl State {
         }
 
         if let Some(s) = self.services.get_mut(service) {
-            s.wish = (s.active != Some(to)).then_some(to);
+            s.requested_move = (s.active != Some(to)).then_some(to);
         }
         Ok(Outcome::Done)
     }
@@ -66,8 +66,8 @@ impl State {
         to: NodeId,
         hindrance: Option<&Hindrance>,
     ) -> Applied {
-        if let Some(s) = self.services.get_mut(service).filter(|s| s.wish == Some(to)) {
-            s.wish = None;
+        if let Some(s) = self.services.get_mut(service).filter(|s| s.requested_move == Some(to)) {
+            s.requested_move = None;
             // The person who asked for the move should see why it was given up.
             if let Some(hindrance) = hindrance.cloned() {
                 self.record(
@@ -132,7 +132,7 @@ impl State {
             s.active = Some(to);
             s.phase = Phase::Run;
             s.since_ms = at;
-            s.wish = s.wish.filter(|w| *w != to);
+            s.requested_move = s.requested_move.filter(|w| *w != to);
             s.moving = None;
             // Times from a clock that was far ahead are forgotten too. They would keep moves for heat from being counted.
             s.avoid.retain(|_, until| at < *until && *until <= at + DAY_MS);
@@ -200,9 +200,11 @@ impl State {
 
         // A move counts as one for heat unless something else forces it.
         let group = self.spec().map(|spec| spec.group_of(service)).unwrap_or_default();
-        let is_forced = present.wish.is_some()
-            || group.iter().any(|other| self.services.get(*other).is_some_and(|it| it.wish.is_some()))
-            || self.is_to_change_volumes(service)
+        let is_forced = present.requested_move.is_some()
+            || group
+                .iter()
+                .any(|other| self.services.get(*other).is_some_and(|it| it.requested_move.is_some()))
+            || self.has_pending_volume_change(service)
             || present.avoid.contains_key(&from)
             || self.members.get(&from).is_some_and(|m| m.off.is_some());
         let why = if is_forced { ActivationReason::Planned } else { ActivationReason::Heat };
@@ -210,7 +212,7 @@ impl State {
         if let Some(s) = self.services.get_mut(service) {
             s.phase = Phase::Stop { next };
             // A stop without a next radiator is no move, so it does not keep other services from moving.
-            s.moving = next.map(|to| Moving { from, to: Some(to), why });
+            s.moving = next.map(|to| Moving { from, to: Some(to), reason: why });
         }
         let stopping = ServiceEvent::Stopping {
             service: service.clone(),

@@ -117,7 +117,7 @@ impl State {
             self.removed_images.extend(images);
         }
 
-        self.memory.note_replica_removal(name, node, at);
+        self.memory.record_replica_removal(name, node, at);
         let radiator = self.name_of(node);
         self.change_set(at, name, |volume| {
             volume.lose_replica(node);
@@ -204,7 +204,7 @@ impl State {
 
         let service = volume.service.clone();
         let active = volume.active.map_or_else(String::new, |active| self.name_of(active));
-        self.note_rewind(now, name);
+        self.record_rewind(now, name);
         let radiator = self.name_of(node);
         self.record(now, VolumeEvent::HasLaterWrites { volume: name.clone(), service, radiator, active });
         Ok(Outcome::Set(version))
@@ -290,7 +290,7 @@ impl State {
         let radiator = self.name_of(node);
         let others = volume.images(name).filter(|image| image.node != node).collect();
         self.list_spare_images(others);
-        self.note_rewind(at, name);
+        self.record_rewind(at, name);
         self.keep_former_images(name);
         self.check_backups_for_promotion(at, name, node, positions);
 
@@ -316,7 +316,7 @@ impl State {
             let is_recorded = volume.passed_over.values().any(|other| other.is_later);
             self.list_spare_images(given_up);
             if !is_recorded {
-                self.note_rewind(at, name);
+                self.record_rewind(at, name);
             }
         }
 

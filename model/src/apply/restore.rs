@@ -14,7 +14,7 @@ use crate::update::FormerService;
 impl State {
     pub(super) fn restore(&mut self, at: UnixMs, service: &ServiceName, order: &RestoreOrder) -> Applied {
         match order {
-            RestoreOrder::Begin { wish } => self.begin_restore(at, service, wish),
+            RestoreOrder::Begin { options } => self.begin_restore(at, service, options),
             RestoreOrder::Cancel => self.cancel_restore(at, service),
             RestoreOrder::Undo => self.keep_or_undo_restore(service, RestoreStage::Undoing),
             RestoreOrder::Keep => self.keep_or_undo_restore(service, RestoreStage::Cleaning),
@@ -24,10 +24,10 @@ impl State {
             RestoreOrder::Merged { number, summary } => {
                 self.restore_stage_done(at, service, *number, RestoreStage::Merging, false, summary)
             }
-            RestoreOrder::Trouble { number, why, never_kept, obstacle } => {
+            RestoreOrder::Stalled { number, error, never_kept, obstacle } => {
                 match self.restores.get_mut(service) {
                     Some(restore) if restore.number == *number => {
-                        restore.trouble.clone_from(why);
+                        restore.error.clone_from(error);
                         restore.never_kept = *never_kept;
                         restore.obstacle.clone_from(obstacle);
                         Ok(Outcome::Done)
@@ -59,9 +59,9 @@ impl State {
                 self.exchange_images(service, images.clone());
                 Ok(Outcome::Done)
             }
-            RestoreOrder::Impossible { number, why } => {
+            RestoreOrder::Impossible { number, reason: error } => {
                 self.end_fetching_restore(service, *number)?;
-                self.record_restore_step(at, service, RestoreStep::Impossible(why.clone()));
+                self.record_restore_step(at, service, RestoreStep::Impossible(error.clone()));
                 Ok(Outcome::Done)
             }
             RestoreOrder::NothingMissing { number, summary } => {
@@ -101,7 +101,7 @@ impl State {
 
         // Only an exchange of all files takes the files along that are set aside, and none in a `host:` folder.
         if let Some(restore) = &undecided
-            && (options.path.is_some() || restore.wish.path.is_some())
+            && (options.path.is_some() || restore.options.path.is_some())
         {
             return refuse(RestoreRefusal::Undecided {
                 service: service.clone(),
@@ -230,23 +230,23 @@ impl State {
 
         if stage == RestoreStage::Undoing {
             restore.stage = RestoreStage::Swapped;
-            restore.trouble.clear();
+            restore.error.clear();
             let turn = restore.turn;
             self.record(at, RestoreEvent::Undone { service: service.clone(), number, turn });
             return Ok(Outcome::Done);
         }
 
-        if stage == RestoreStage::Swapping && restore.wish.path.is_none() {
+        if stage == RestoreStage::Swapping && restore.options.path.is_none() {
             self.completed_services.remove(service);
         }
-        let merges = restore.wish.merges();
-        let is_whole = restore.wish.path.is_none();
+        let merges = restore.options.merges();
+        let is_whole = restore.options.path.is_none();
         let source = restore.source.clone();
-        restore.trouble.clear();
+        restore.error.clear();
         restore.obstacle = None;
         // The files that the restore before has set aside may be in a volume that this restore has left alone.
         let follows_undecided = stage == RestoreStage::Swapping && restore.undecided.take().is_some();
-        restore.is_since |= stage.is_before_the_swap() && earlier;
+        restore.is_after_empty_start |= stage.is_before_the_swap() && earlier;
 
         let (next, step) = match stage {
             RestoreStage::Filling { .. } if merges => (Some(RestoreStage::Merging), None),

@@ -12,8 +12,7 @@ use std::collections::BTreeSet;
 
 impl State {
     /// Records that a service runs on `node`. A report may come late or twice, and then changes nothing.
-    #[deprecated = "note_run=>record_run"]
-    pub(super) fn note_run(&mut self, service: &ServiceName, node: NodeId, epoch: u64) -> Applied {
+    pub(super) fn record_run(&mut self, service: &ServiceName, node: NodeId, epoch: u64) -> Applied {
         if self.is_new_run(service, node, epoch) {
             let former_epoch = self.last_runs.get(service).map_or(0, |last| last.since_epoch);
             self.last_runs
@@ -23,8 +22,7 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    #[deprecated = "note_completion=>record_completion"]
-    pub(super) fn note_completion(&mut self, service: &ServiceName, run: &JobRun) -> Applied {
+    pub(super) fn record_completion(&mut self, service: &ServiceName, run: &JobRun) -> Applied {
         if self.open_job_run(service).as_ref() != Some(run) {
             return refuse(ServiceRefusal::Changed { service: service.clone() });
         }

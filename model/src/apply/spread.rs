@@ -39,8 +39,7 @@ impl State {
     }
 
     /// Follows the deletion of a spread backup: its heads become void, and it no longer needs an old kit.
-    #[deprecated = "note_forgotten_spread=>record_forgotten_spread"]
-    pub(super) fn note_forgotten_spread(
+    pub(super) fn record_forgotten_spread(
         &mut self,
         at: UnixMs,
         subject: &Subject,
@@ -75,7 +74,7 @@ impl State {
             let before = before.cloned().unwrap_or_default();
 
             // A friend that does not let itself be repaired is found out again at each attempt.
-            let is_known = before.trouble.is_some_and(|failure| failure.passes == FailureEnds::ByAPerson);
+            let is_known = before.failure.is_some_and(|failure| failure.ends == FailureEnds::ByAPerson);
             if holder.fault != before.fault && !is_known {
                 self.record(
                     at,

@@ -21,27 +21,27 @@ impl State {
         if generation <= self.generation {
             return refuse(RestoreRefusal::NoticeOutdated(self.generation));
         }
-        if self.outlived.as_ref().is_some_and(|known| known.generation >= generation) {
+        if self.newer_generation.as_ref().is_some_and(|known| known.generation >= generation) {
             return Ok(Outcome::Done);
         }
 
         let outlived =
-            NewerGeneration { generation, since_ms, from: from.clone(), heard_ms: at, overruled_ms: None };
+            NewerGeneration { generation, since_ms, from: from.clone(), received_ms: at, overruled_ms: None };
         for service in self.services.values_mut() {
-            service.wish = None;
+            service.requested_move = None;
             service.moving = None;
             if service.active.is_some() {
                 service.phase = Phase::Stop { next: None };
             }
         }
-        self.outlived = Some(outlived);
+        self.newer_generation = Some(outlived);
         self.record(at, RestoreEvent::Superseded { home: self.home.clone(), from: from.clone() });
         Ok(Outcome::Done)
     }
 
     /// Lets services run again, because a person declares that the newer generation is a thief's.
     pub(super) fn overrule(&mut self, at: UnixMs, generation: u64) -> Applied {
-        let Some(known) = &mut self.outlived else {
+        let Some(known) = &mut self.newer_generation else {
             return refuse(RestoreRefusal::NotSuperseded);
         };
         if known.generation != generation {
@@ -87,7 +87,7 @@ mod tests {
             epoch_was: state.services[&mail()].epoch,
             to: 1,
             sets,
-            why: ActivationReason::Start,
+            cause: ActivationReason::Start,
             reason,
         }
     }
@@ -96,12 +96,12 @@ mod tests {
     fn a_superseded_home_stops_all_services_and_keeps_its_data() {
         let mut state = serving_home(3, 2);
         let volumes = state.volumes.clone();
-        done(&mut state, Command::Wish { service: mail(), to: 3 });
+        done(&mut state, Command::RequestMove { service: mail(), to: 3 });
         done(&mut state, notice(2));
 
         let service = &state.services[&mail()];
         assert_eq!((service.active, service.phase), (Some(2), Phase::Stop { next: None }));
-        assert_eq!((service.wish, service.moving), (None, None));
+        assert_eq!((service.requested_move, service.moving), (None, None));
         assert_eq!(state.volumes, volumes, "nothing of the data is touched");
         let superseded =
             super::RestoreEvent::Superseded { home: state.home.clone(), from: "alpes".parse().unwrap() };
@@ -131,7 +131,7 @@ mod tests {
 
         for command in [
             activate(&after),
-            Command::Wish { service: mail(), to: 1 },
+            Command::RequestMove { service: mail(), to: 1 },
             testing::declare(&after, home_spec(3)),
             Command::HoldAddress { epoch_was: after.address.epoch, to: Some(1) },
         ] {

@@ -8,15 +8,14 @@ use crate::refusal::{SettingRefusal, TARGET_RANGE_C};
 use crate::state::State;
 
 impl State {
-    #[deprecated = "target_until=>set_target_until"]
-    pub(super) fn target_until(
+    pub(super) fn set_target_until(
         &mut self,
         at: UnixMs,
         radiator: &RadiatorName,
         celsius: f64,
         until_ms: UnixMs,
     ) -> Applied {
-        let outcome = self.target(at, radiator, Some(celsius))?;
+        let outcome = self.set_target(at, radiator, Some(celsius))?;
         self.overrides.target_ends_ms.insert(radiator.clone(), until_ms);
         Ok(outcome)
     }
@@ -32,8 +31,12 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    #[deprecated = "target=>set_target"]
-    pub(super) fn target(&mut self, at: UnixMs, radiator: &RadiatorName, celsius: Option<f64>) -> Applied {
+    pub(super) fn set_target(
+        &mut self,
+        at: UnixMs,
+        radiator: &RadiatorName,
+        celsius: Option<f64>,
+    ) -> Applied {
         let is_declared = self.spec().is_some_and(|s| s.radiators.contains_key(radiator));
         if !is_declared && self.node(radiator).is_none() {
             return refuse(self.unknown_radiator(radiator));

@@ -68,14 +68,14 @@ impl TestHome {
         self.0.volumes[&box_volume()].set_version
     }
 
-    fn activate(&mut self, epoch_was: u64, to: NodeId, why: ActivationReason) -> Outcome {
+    fn activate(&mut self, epoch_was: u64, to: NodeId, cause: ActivationReason) -> Outcome {
         let sets = [(box_volume(), self.set_version())].into();
         self.apply(Command::Activate {
             service: mail(),
             epoch_was,
             to,
             sets,
-            why,
+            cause,
             reason: StartReason::Requested,
         })
     }
@@ -148,8 +148,8 @@ fn a_move_says_whether_the_replica_is_missing_or_behind() {
         let set_was = home.set_version();
         home.apply(Command::AddReplica { volume: box_volume(), set_was, node, id: ReplicaId(node) });
     }
-    home.refuses(Command::Wish { service: mail(), to: 2 }, "bureau is not in sync for mail");
-    home.refuses(Command::Wish { service: mail(), to: 3 }, "cave has no replica of box");
+    home.refuses(Command::RequestMove { service: mail(), to: 2 }, "bureau is not in sync for mail");
+    home.refuses(Command::RequestMove { service: mail(), to: 3 }, "cave has no replica of box");
 }
 
 #[test]
@@ -164,7 +164,7 @@ fn a_stale_failover_or_set_change_is_refused() {
             epoch_was: 1,
             to: 2,
             sets: [(box_volume(), home.set_version() - 1)].into(),
-            why: ActivationReason::Failover,
+            cause: ActivationReason::Failover,
             reason: StartReason::Requested,
         },
         "by now",
@@ -360,9 +360,12 @@ fn volumes_with_only_one_reachable_in_sync_replica_are_listed() {
     let mut home = TestHome::with_mail();
     home.activate(0, 1, ActivationReason::Start);
     home.join_set(2);
-    assert_eq!(home.0.last_answering(1, |node| node != 2), [(box_volume(), vec!["bureau".to_string()])]);
-    assert_eq!(home.0.last_answering(1, |_| true), []);
-    assert_eq!(home.0.last_answering(3, |node| node == 3), [], "cave never had all data");
+    assert_eq!(
+        home.0.volumes_reachable_only_on(1, |node| node != 2),
+        [(box_volume(), vec!["bureau".to_string()])]
+    );
+    assert_eq!(home.0.volumes_reachable_only_on(1, |_| true), []);
+    assert_eq!(home.0.volumes_reachable_only_on(3, |node| node == 3), [], "cave never had all data");
 }
 
 #[test]
@@ -665,7 +668,7 @@ fn secrets_are_encrypted_again_once_two_radiators_have_the_new_key() {
     home.apply(Command::Leave { node: 3 });
     home.apply(change_keys(0));
 
-    assert!(home.0.keys.is_rotating_keys() && home.0.without_keys() == [1, 2]);
+    assert!(home.0.keys.is_rotating_keys() && home.0.radiators_without_keys() == [1, 2]);
     home.refuses(Command::HoldsKeys { node: 1, number: 0 }, "number 1");
     home.refuses(Command::HoldsKeys { node: 3, number: 1 }, "no member");
     home.apply(Command::HoldsKeys { node: 1, number: 1 });

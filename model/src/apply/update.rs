@@ -12,15 +12,15 @@ use crate::refusal::UpdateRefusal;
 use crate::spec::{HomeSpec, ServiceSpec};
 use crate::state::{ImageVersion, State};
 use crate::update::{
-    FIRST_BUILD, GOING_BACK_GRACE_MS, StageResult, UPDATE_LIMIT_MAX_S, Update, UpdateEnd, UpdateOrder,
-    UpdateSnapshot, UpdateStage, UpdateWish, WHOLE_SERVICE,
+    FIRST_BUILD, GOING_BACK_GRACE_MS, StageResult, UPDATE_LIMIT_MAX_S, Update, UpdateEnd, UpdateOptions,
+    UpdateOrder, UpdateSnapshot, UpdateStage, WHOLE_SERVICE,
 };
 use crate::update_cause::{UpdateCause, UpdateCauses};
 
 impl State {
     pub(super) fn update(&mut self, at: UnixMs, service: &ServiceName, order: &UpdateOrder) -> Applied {
         match order {
-            UpdateOrder::Begin { wish } => self.begin_update(at, service, wish),
+            UpdateOrder::Begin { options } => self.begin_update(at, service, options),
             UpdateOrder::Cancel => self.cancel_update(at, service),
             UpdateOrder::Report { number, epoch, stage, result } => {
                 self.finish_update_stage(at, service, *number, *epoch, *stage, result)
@@ -69,7 +69,7 @@ impl State {
         // The backup is older than the snapshot, so only a person can choose it.
         let is_snapshot_lost = matches!(result, StageResult::SnapshotLost(_));
         if is_snapshot_lost
-            && update.undo.is_asked
+            && update.undo.is_requested
             && let Some(backup) = update.undo.backup.clone()
         {
             return self.undo_by_backup(at, service, update.clone(), &backup);
@@ -100,12 +100,12 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    fn begin_update(&mut self, at: UnixMs, service: &ServiceName, wish: &UpdateWish) -> Applied {
+    fn begin_update(&mut self, at: UnixMs, service: &ServiceName, wish: &UpdateOptions) -> Applied {
         if let Some(refusal) = self.update_refusal(service) {
             return Err(refusal);
         }
         if wish.changes.is_empty() || wish.wait_s.max(wish.timeout_s) > UPDATE_LIMIT_MAX_S {
-            return refuse(UpdateRefusal::BadWish);
+            return refuse(UpdateRefusal::BadRequest);
         }
         let is_outdated = wish
             .changes
@@ -125,12 +125,12 @@ impl State {
         self.restores_begun += 1;
         let update = Update {
             number: self.restores_begun,
-            wish: wish.clone(),
+            options: wish.clone(),
             stage: UpdateStage::Fetching,
             since_ms: at,
             snapshot: None,
             keeps_data: self.keeps_data_in_update(service),
-            why: UpdateCauses::default(),
+            causes: UpdateCauses::default(),
             applied: None,
             undo: self.first_undo_record(service),
         };
@@ -150,7 +150,7 @@ impl State {
     /// Gives the service the versions of the update's stage. A container that has another image by now keeps its
     /// version.
     fn set_versions(&mut self, service: &ServiceName, update: &Update) {
-        for (part, change) in &update.wish.changes {
+        for (part, change) in &update.options.changes {
             let first_build = change.is_rebuild().then(|| FIRST_BUILD.to_owned());
             let version = if has_new_versions(update) {
                 Some(change.new.clone())
@@ -215,16 +215,16 @@ fn has_new_versions(update: &Update) -> bool {
 
 /// Returns the update as it is after its present stage has had this result.
 fn advance(mut update: Update, at: UnixMs, epoch: u64, result: &StageResult) -> Update {
-    let window_ms = (update.wish.timeout_s + update.wish.wait_s) * 1000 + GOING_BACK_GRACE_MS;
+    let window_ms = (update.options.timeout_s + update.options.wait_s) * 1000 + GOING_BACK_GRACE_MS;
     update.stage = match (update.stage, result) {
         (UpdateStage::Cleaning(end) | UpdateStage::Over(end), _) => UpdateStage::Over(end),
         // An update that keeps its data loses nothing by going back, however late.
         (UpdateStage::Trying, StageResult::Failed(why) | StageResult::Unjudged(why)) if update.keeps_data => {
-            update.why.clone_from(why);
+            update.causes.clone_from(why);
             UpdateStage::Cleaning(UpdateEnd::WentBack)
         }
         (UpdateStage::Trying, StageResult::Failed(why)) => {
-            update.why.clone_from(why);
+            update.causes.clone_from(why);
             if update.snapshot.is_none() {
                 return give_up(update, UpdateCause::NoSnapshot);
             }
@@ -255,10 +255,10 @@ fn advance(mut update: Update, at: UnixMs, epoch: u64, result: &StageResult) -> 
 }
 
 /// Ends an update with the version that belongs to the present data.
-fn give_up(update: Update, why: impl Into<UpdateCauses>) -> Update {
+fn give_up(update: Update, causes: impl Into<UpdateCauses>) -> Update {
     let end = if update.stage.is_before_the_switch() { UpdateEnd::Unchanged } else { UpdateEnd::StaysNew };
-    let why = update.why.clone().and(why);
-    Update { stage: UpdateStage::Cleaning(end), why, ..update }
+    let causes = update.causes.clone().and(causes);
+    Update { stage: UpdateStage::Cleaning(end), causes, ..update }
 }
 
 #[cfg(test)]

@@ -10,8 +10,7 @@ use crate::state::State;
 const SAME_ATTEMPT_MS: u64 = 3_600_000;
 
 impl State {
-    #[deprecated = "note_upgrade=>record_upgrade"]
-    pub(super) fn note_upgrade(
+    pub(super) fn record_upgrade(
         &mut self,
         at: UnixMs,
         node: NodeId,
@@ -49,7 +48,7 @@ mod tests {
             (2, 2, "0.3.1", Weight::Mail),
             (SAME_ATTEMPT_MS, 3, "0.3.0", Weight::Mail),
         ] {
-            state.note_upgrade(at, node, release, Some("no space")).unwrap();
+            state.record_upgrade(at, node, release, Some("no space")).unwrap();
             assert_eq!(last_fact(&state).weight(), weight, "{at}");
         }
     }

@@ -58,8 +58,7 @@ impl State {
     }
 
     /// Records that a radiator has deleted an image.
-    #[deprecated = "image_removed=>record_image_removal"]
-    pub(super) fn image_removed(
+    pub(super) fn record_image_removal(
         &mut self,
         at: UnixMs,
         name: &VolumeName,

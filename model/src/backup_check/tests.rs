@@ -90,7 +90,7 @@ fn promoted(mut state: State, position: Position) -> State {
 fn verdict(state: &State, shown: &[ShownBackup]) -> BackupVerdict {
     let response = |place| {
         let there = Vec::from_iter(shown.iter().filter(|it| it.source.friend == name(place)).cloned());
-        (name(place), if there.is_empty() { PlaceAnswer::Silent } else { PlaceAnswer::Has(there) })
+        (name(place), if there.is_empty() { PlaceResponse::Silent } else { PlaceResponse::Has(there) })
     };
     let responses = ["disk", "far", "unused"].map(response).into();
     state.backup_verdict(&mail(), state.backup_check(&mail()).unwrap(), &responses)
@@ -239,7 +239,7 @@ fn a_service_is_held_and_not_backed_up_until_the_newer_backup_is_in_place() {
     assert!(is_held(&state));
     assert!(state.backups[&Subject::Service(mail())].values().all(|record| record.head.is_none()));
     let part = RestoreOptions { path: Some("box/a".into()), ..RestoreOptions::default() };
-    assert!(matches!(send(&mut state, RestoreOrder::Begin { wish: part }), Outcome::Refused(_)));
+    assert!(matches!(send(&mut state, RestoreOrder::Begin { options: part }), Outcome::Refused(_)));
 
     let number = state.backup_checks[0].number;
     let verdict = BackupVerdict::Restore(backup("disk", 8, SUMMER).source);

@@ -16,8 +16,8 @@ pub enum FriendEvent {
     /// The one guest who could use that code did not become a friend.
     PairingFailed {
         code_id: u64,
-        #[deprecated = "why=>reason"]
-        why: PairingFailure,
+        #[serde(rename = "why")]
+        reason: PairingFailure,
     },
     Confirmed {
         friend: HomeName,

@@ -36,8 +36,8 @@ pub enum UpdateEvent {
     NightMissed {
         app: ServiceName,
         nights: u32,
-        #[deprecated = "because=>obstacle"]
-        because: NightlyObstacle,
+        #[serde(rename = "because")]
+        obstacle: NightlyObstacle,
     },
     Upgraded {
         member: String,
@@ -59,7 +59,7 @@ impl UpdateEvent {
                 UpdateEnd::WentBack | UpdateEnd::StaysNew => Weight::Mail,
                 // The script that has applied the change may have ended long ago.
                 UpdateEnd::Unchanged
-                    if outcome.is_applied && !outcome.why.contains(&UpdateCause::Cancelled) =>
+                    if outcome.is_applied && !outcome.causes.contains(&UpdateCause::Cancelled) =>
                 {
                     Weight::Mail
                 }

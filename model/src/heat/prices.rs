@@ -35,7 +35,7 @@ impl Prices {
         match self {
             Self::Unknown => None,
             Self::Daily { usual, hours } => {
-                let special = hours.iter().find(|(span, _)| span.holds(minute_of_day));
+                let special = hours.iter().find(|(span, _)| span.contains(minute_of_day));
                 Some(special.map_or(*usual, |(_, price)| *price))
             }
             Self::Published(slots) => {

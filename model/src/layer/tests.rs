@@ -29,7 +29,7 @@ fn a_layer_is_outdated_once_its_service_has_run_elsewhere() {
     for (what, runs, expected) in cases {
         let mut state = home();
         for &(node, epoch) in runs {
-            done(&mut state, Command::NoteRun { service: mail(), node, epoch });
+            done(&mut state, Command::RecordRun { service: mail(), node, epoch });
         }
         assert_eq!(
             [1, 2, 3].map(|node| state.layer_rules(&mail(), node).outdated_before),

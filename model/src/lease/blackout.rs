@@ -120,22 +120,19 @@ impl Blackouts {
     }
 
     /// Records that this member has accepted a message from a leader.
-    #[deprecated = "followed=>record_following"]
-    pub fn followed(&mut self, now_ns: u64) {
+    pub fn record_following(&mut self, now_ns: u64) {
         self.record_contact(now_ns, false);
     }
 
     /// Records that the leadership that began at `since_ns` worked at `at_ns`: a majority acknowledged it, or the only
     /// voter ran and had its link.
-    #[deprecated = "led=>record_leading"]
-    pub fn led(&mut self, since_ns: u64, at_ns: u64, is_only_voter: bool) {
+    pub fn record_leading(&mut self, since_ns: u64, at_ns: u64, is_only_voter: bool) {
         self.record_own_term(since_ns, at_ns, is_only_voter, 0);
     }
 
     /// Records the same for a leader that plays the tie-breaker's stand-in. A short gap begins no grace, because it
     /// was the time that the claim took.
-    #[deprecated = "led_with_stand_in=>record_leading_with_stand_in"]
-    pub fn led_with_stand_in(&mut self, since_ns: u64, at_ns: u64) {
+    pub fn record_leading_with_stand_in(&mut self, since_ns: u64, at_ns: u64) {
         self.record_own_term(since_ns, at_ns, false, self.timing.blackout_min_ms());
     }
 
@@ -243,7 +240,7 @@ mod tests {
         let mut member = Blackouts::new(Timing::default());
         let is_apart = |ms: &u64| gaps.iter().any(|(from, until)| from < ms && ms < until);
         for ms in (0..=100_000).step_by(50).filter(|ms| !is_apart(ms)) {
-            member.followed(ms * MS);
+            member.record_following(ms * MS);
         }
         member
     }
@@ -251,14 +248,14 @@ mod tests {
     /// Has the member go on leading, and returns after how many ms its grace is over.
     fn grace_left_ms(member: &mut Blackouts, since_ms: u64, from_ms: u64, is_only_voter: bool) -> u64 {
         let mut is_steady = |ms: &u64| {
-            member.led(since_ms * MS, ms * MS, is_only_voter);
+            member.record_leading(since_ms * MS, ms * MS, is_only_voter);
             member.connectivity(since_ms * MS, is_only_voter, ms * MS) == Steady
         };
         (from_ms..from_ms + 60_000).step_by(50).find(&mut is_steady).unwrap() - from_ms
     }
 
     fn grace_after_election_ms(mut elected: Blackouts, voter: &Blackouts, at_ms: u64) -> u64 {
-        elected.led(at_ms * MS, at_ms * MS, false);
+        elected.record_leading(at_ms * MS, at_ms * MS, false);
         assert_eq!(elected.connectivity(at_ms * MS, false, at_ms * MS), CutOff, "it has to ask first");
         elected.inherit(at_ms * MS, [voter.recent_outages(at_ms * MS)]);
         grace_left_ms(&mut elected, at_ms, at_ms, false)
@@ -266,7 +263,7 @@ mod tests {
 
     fn leader_since_0() -> Blackouts {
         let mut leader = Blackouts::new(Timing::default());
-        leader.led(0, 0, false);
+        leader.record_leading(0, 0, false);
         leader.inherit(0, [vec![]]);
         leader
     }
@@ -313,7 +310,7 @@ mod tests {
         assert_eq!(leader.resumed_ns(0), 2_000 * MS);
 
         let mut elected = Blackouts::new(Timing::default());
-        elected.followed(0);
+        elected.record_following(0);
         assert_eq!(grace_after_election_ms(elected, &leader_since_0(), 1_200), 5_000);
     }
 
@@ -322,7 +319,7 @@ mod tests {
         let limit_ms = Timing::default().blackout_min_ms();
         for (gap_ms, expected_ms) in [(1_200, 0), (limit_ms, 0), (limit_ms + 50, 5_000), (20_000, 20_000)] {
             let mut leader = leader_since_0();
-            leader.led_with_stand_in(0, gap_ms * MS);
+            leader.record_leading_with_stand_in(0, gap_ms * MS);
             assert_eq!(grace_left_ms(&mut leader, 0, gap_ms, false), expected_ms, "{gap_ms}");
         }
     }

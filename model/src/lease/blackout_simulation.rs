@@ -66,7 +66,7 @@ impl Machine {
                 HolderAction::Fence { right, epoch, .. } => {
                     self.serves_until_ns = 0;
                     self.was_fenced = true;
-                    self.holder.fenced(&right, epoch);
+                    self.holder.record_fenced(&right, epoch);
                 }
             }
         }
@@ -129,7 +129,7 @@ impl BlackoutWorld {
 
         let outages = self.machines[&voter].blackouts.recent_outages(now_ns);
         let blackouts = &mut self.machine_mut(leader).blackouts;
-        blackouts.led(now_ns, now_ns, false);
+        blackouts.record_leading(now_ns, now_ns, false);
         blackouts.inherit(now_ns, [outages]);
     }
 
@@ -148,21 +148,21 @@ impl BlackoutWorld {
         for &node in &reached {
             self.heard_ms.insert(node, now_ms);
             if node != leader {
-                self.machine_mut(node).blackouts.followed(now_ns);
+                self.machine_mut(node).blackouts.record_following(now_ns);
             }
         }
         if reached.len() < 2 {
             return;
         }
 
-        self.machine_mut(leader).blackouts.led(since_ns, now_ns, false);
+        self.machine_mut(leader).blackouts.record_leading(since_ns, now_ns, false);
         if let Some(to) = self.proposed.take() {
             self.state = home(self.epoch() + 1, Some(to));
         }
 
         for (_, machine) in self.machines.iter_mut().filter(|(node, _)| is_reached(**node, GUARD_LAG_MS)) {
             let grant = self.ledger.grant(&self.state, &machine.holder.request(now_ns), now_ns, 0);
-            let actions = machine.holder.granted(now_ns, now_ns, &grant);
+            let actions = machine.holder.handle_grant(now_ns, now_ns, &grant);
             machine.execute(actions);
         }
     }
@@ -205,7 +205,7 @@ impl BlackoutWorld {
         }
 
         for machine in self.machines.values_mut() {
-            machine.holder.daemon_answered(self.now_ms * MS);
+            machine.holder.record_daemon_response(self.now_ms * MS);
             let actions = machine.holder.tick(self.now_ms * MS, 0);
             machine.execute(actions);
         }

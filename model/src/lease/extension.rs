@@ -72,7 +72,7 @@ mod tests {
         let mut holder = Holder::new(1, Timing::default(), 0);
         let mut lasts_after = |number, is_over| {
             let extension = Some(ExtensionNotice { number, is_over });
-            holder.granted(
+            holder.handle_grant(
                 0,
                 0,
                 &LeaseGrant { extension, address: Some(1), lease_ms: 900, ..LeaseGrant::default() },

@@ -53,7 +53,7 @@ impl HeldLease {
 
     fn fence(&mut self, right: &LeaseScope, reason: &'static str) -> HolderAction {
         self.stage = Stage::Fencing;
-        HolderAction::Fence { right: right.clone(), epoch: self.epoch, why: reason }
+        HolderAction::Fence { right: right.clone(), epoch: self.epoch, reason }
     }
 }
 
@@ -66,12 +66,7 @@ pub enum HolderAction {
     /// lease file keeps its deadline.
     Pause { right: LeaseScope, epoch: u64 },
     /// The epoch is over here: end it in the lease file, kill the service, then call [`Holder::record_fenced`].
-    Fence {
-        right: LeaseScope,
-        epoch: u64,
-        #[deprecated = "why=>reason"]
-        why: &'static str,
-    },
+    Fence { right: LeaseScope, epoch: u64, reason: &'static str },
 }
 
 /// The state of a right.
@@ -116,14 +111,13 @@ impl Holder {
         }
     }
 
-    #[deprecated = "daemon_answered=>record_daemon_response"]
-    pub fn daemon_answered(&mut self, now_ns: u64) {
+    pub fn record_daemon_response(&mut self, now_ns: u64) {
         self.daemon_responded_ns = self.daemon_responded_ns.max(now_ns);
     }
 
-    /// Whether the daemon has responded within `daemon_absent_max_ms`.
+    /// Whether the daemon has responded within `daemon_absent_timeout_ms`.
     pub fn daemon_alive(&self, now_ns: u64) -> bool {
-        now_ns.saturating_sub(self.daemon_responded_ns) <= self.timing.daemon_absent_max_ms * MS
+        now_ns.saturating_sub(self.daemon_responded_ns) <= self.timing.daemon_absent_timeout_ms * MS
     }
 
     /// The request to send to the leader now. Every request contains the rights that ended here, because no answer
@@ -160,8 +154,7 @@ impl Holder {
 
     /// Handles the leader's response to the request sent at `sent_ns`. Late responses do no harm: the lease counts
     /// from the request, and an epoch that ended here stays ended.
-    #[deprecated = "granted=>handle_grant"]
-    pub fn granted(&mut self, sent_ns: u64, now_ns: u64, grant: &LeaseGrant) -> Vec<HolderAction> {
+    pub fn handle_grant(&mut self, sent_ns: u64, now_ns: u64, grant: &LeaseGrant) -> Vec<HolderAction> {
         let fence_ns = self.timing.fence_ms * MS;
 
         // Only the latest notice of an extension counts, because responses may overtake one another.
@@ -250,8 +243,7 @@ impl Holder {
     }
 
     /// Records that nothing of that epoch runs here any more. The next request releases the epoch.
-    #[deprecated = "fenced=>record_fenced"]
-    pub fn fenced(&mut self, right: &LeaseScope, epoch: u64) {
+    pub fn record_fenced(&mut self, right: &LeaseScope, epoch: u64) {
         if self.leases.get(right).is_some_and(|lease| lease.epoch <= epoch) {
             self.leases.remove(right);
         }
@@ -269,7 +261,7 @@ impl Holder {
             return false;
         }
 
-        self.fenced(right, epoch);
+        self.record_fenced(right, epoch);
         true
     }
 

@@ -10,7 +10,7 @@ use crate::timing::Timing;
 /// Returns a holder that has had epoch 3 of mail and epoch 7 of the address, and has paused both at 800 ms.
 fn paused() -> Holder {
     let mut holder = Holder::new(1, Timing::default(), 0);
-    holder.granted(0, MS, &LeaseGrant { address: Some(7), ..grant(3) });
+    holder.handle_grant(0, MS, &LeaseGrant { address: Some(7), ..grant(3) });
     assert_eq!(holder.tick(800 * MS, 0).len(), 2);
     holder
 }
@@ -41,10 +41,10 @@ fn a_paused_lease_is_not_returned_and_goes_on_only_by_a_fresh_answer() {
     assert_eq!((request.returned.len(), request.returned_address, request.held_address), (0, None, None));
     assert_eq!((request.paused[&mail()], request.paused_address), (3, Some(7)));
 
-    assert_eq!(holder.granted(4200 * MS, 5000 * MS, &grant(3)), [], "it has expired on its way");
+    assert_eq!(holder.handle_grant(4200 * MS, 5000 * MS, &grant(3)), [], "it has expired on its way");
     assert_eq!(holder.status(&right(), 5000 * MS), LeaseStatus::Paused { epoch: 3 });
     let serve = HolderAction::Serve { right: right(), epoch: 3, until_ns: 5850 * MS };
-    assert_eq!(holder.granted(5000 * MS, 5001 * MS, &grant(3)), [serve]);
+    assert_eq!(holder.handle_grant(5000 * MS, 5001 * MS, &grant(3)), [serve]);
     assert_eq!(
         holder.status(&LeaseScope::Address, 5001 * MS),
         LeaseStatus::Paused { epoch: 7 },
@@ -59,12 +59,12 @@ fn a_pause_ends_at_its_limit_by_a_sleep_by_a_newer_epoch_and_when_it_is_given_up
     assert_eq!(holder.due_ns(), Some(limit_ns));
     assert_eq!(holder.tick(limit_ns - 1, 0), []);
 
-    holder.daemon_answered(limit_ns);
-    assert_eq!(holder.granted(limit_ns, limit_ns, &grant(3)), [], "the page's readers are giving it up");
+    holder.record_daemon_response(limit_ns);
+    assert_eq!(holder.handle_grant(limit_ns, limit_ns, &grant(3)), [], "the page's readers are giving it up");
     assert_eq!(fences(&holder.tick(limit_ns, 0)), [3, 7]);
 
     assert_eq!(fences(&paused().tick(9000 * MS, 5000 * MS)), [3, 7]);
-    assert_eq!(fences(&paused().granted(9000 * MS, 9000 * MS, &grant(4))), [3]);
+    assert_eq!(fences(&paused().handle_grant(9000 * MS, 9000 * MS, &grant(4))), [3]);
     assert_eq!(fences(&paused().give_up(&right(), 3)), [3]);
 }
 
@@ -77,7 +77,7 @@ fn a_loser_learns_it_from_the_answer_also_without_its_daemon() {
         change(&mut state);
         let request = holder.request(now_ns);
         assert!(!request.daemon_alive);
-        fences(&holder.granted(now_ns, now_ns, &ledger.grant(&state, &request, now_ns, 0)))
+        fences(&holder.handle_grant(now_ns, now_ns, &ledger.grant(&state, &request, now_ns, 0)))
     };
     assert!(fenced_by(|_| {}).is_empty(), "it gets nothing, and has lost nothing");
     assert_eq!(fenced_by(|state| state.services = home(4, Some(2)).services), [3]);

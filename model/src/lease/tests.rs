@@ -26,7 +26,7 @@ pub(super) fn home(epoch: u64, active: Option<NodeId>) -> State {
         active,
         phase: Phase::Run,
         since_ms: 0,
-        wish: None,
+        requested_move: None,
         moved_ms: vec![],
         avoid: BTreeMap::new(),
         moving: None,
@@ -55,7 +55,7 @@ pub(super) fn fences(changes: &[HolderAction]) -> Vec<u64> {
 #[test]
 fn a_lease_starts_when_its_request_was_sent_and_its_pause_begins_before_its_end() {
     let mut holder = Holder::new(1, Timing::default(), 0);
-    let changes = holder.granted(1000 * MS, 1500 * MS, &grant(3));
+    let changes = holder.handle_grant(1000 * MS, 1500 * MS, &grant(3));
     assert_eq!(changes, [HolderAction::Serve { right: right(), epoch: 3, until_ns: 1850 * MS }]);
     assert_eq!(holder.due_ns(), Some(1800 * MS));
     assert!(holder.tick(1799 * MS, 0).is_empty());
@@ -66,23 +66,26 @@ fn a_lease_starts_when_its_request_was_sent_and_its_pause_begins_before_its_end(
     assert_eq!(holder.status(&right(), 1801 * MS), LeaseStatus::Fencing { epoch: 3 });
     assert!(holder.request(1802 * MS).returned.is_empty(), "not given back while something may run");
 
-    holder.fenced(&right(), 3);
+    holder.record_fenced(&right(), 3);
     assert_eq!(holder.request(1803 * MS).returned, BTreeMap::from([(mail(), 3)]));
-    assert!(holder.granted(1810 * MS, 1811 * MS, &grant(3)).is_empty(), "an ended epoch stays ended");
-    assert_eq!(holder.granted(1820 * MS, 1821 * MS, &grant(4)).len(), 1, "a newer one does not");
+    assert!(holder.handle_grant(1810 * MS, 1811 * MS, &grant(3)).is_empty(), "an ended epoch stays ended");
+    assert_eq!(holder.handle_grant(1820 * MS, 1821 * MS, &grant(4)).len(), 1, "a newer one does not");
 }
 
 #[test]
 fn late_outdated_and_foreign_answers_change_nothing() {
     let mut holder = Holder::new(1, Timing::default(), 0);
-    assert!(holder.granted(0, 800 * MS, &grant(3)).is_empty(), "too late to be of use");
+    assert!(holder.handle_grant(0, 800 * MS, &grant(3)).is_empty(), "too late to be of use");
 
-    holder.granted(1000 * MS, 1001 * MS, &grant(4));
-    assert!(holder.granted(900 * MS, 1002 * MS, &grant(4)).is_empty(), "an answer overtaken by a later one");
-    assert!(holder.granted(1100 * MS, 1101 * MS, &grant(3)).is_empty(), "an older epoch");
+    holder.handle_grant(1000 * MS, 1001 * MS, &grant(4));
+    assert!(
+        holder.handle_grant(900 * MS, 1002 * MS, &grant(4)).is_empty(),
+        "an answer overtaken by a later one"
+    );
+    assert!(holder.handle_grant(1100 * MS, 1101 * MS, &grant(3)).is_empty(), "an older epoch");
 
     let endless = LeaseGrant { lease_ms: u64::MAX, ..grant(4) };
-    let changes = holder.granted(1100 * MS, 1101 * MS, &endless);
+    let changes = holder.handle_grant(1100 * MS, 1101 * MS, &endless);
     assert_eq!(
         changes,
         [HolderAction::Serve { right: right(), epoch: 4, until_ns: 1950 * MS }],
@@ -93,19 +96,19 @@ fn late_outdated_and_foreign_answers_change_nothing() {
 #[test]
 fn a_newer_epoch_fences_the_older_one_first() {
     let mut holder = Holder::new(1, Timing::default(), 0);
-    holder.granted(0, MS, &grant(3));
-    assert_eq!(fences(&holder.granted(100 * MS, 101 * MS, &grant(4))), [3]);
-    assert!(holder.granted(150 * MS, 151 * MS, &grant(4)).is_empty(), "not before the old one is dead");
+    holder.handle_grant(0, MS, &grant(3));
+    assert_eq!(fences(&holder.handle_grant(100 * MS, 101 * MS, &grant(4))), [3]);
+    assert!(holder.handle_grant(150 * MS, 151 * MS, &grant(4)).is_empty(), "not before the old one is dead");
     assert!(!holder.release(&right(), 3), "the guard itself sees the end of what it fences");
-    holder.fenced(&right(), 3);
-    assert_eq!(holder.granted(200 * MS, 201 * MS, &grant(4)).len(), 1);
+    holder.record_fenced(&right(), 3);
+    assert_eq!(holder.handle_grant(200 * MS, 201 * MS, &grant(4)).len(), 1);
     assert!(holder.holds(&right(), 4, 201 * MS));
 }
 
 #[test]
 fn a_released_lease_is_fenced_at_once_and_returned_when_everything_has_ended() {
     let mut holder = Holder::new(1, Timing::default(), 0);
-    holder.granted(0, MS, &LeaseGrant { address: Some(7), lease_ms: 900, ..LeaseGrant::default() });
+    holder.handle_grant(0, MS, &LeaseGrant { address: Some(7), lease_ms: 900, ..LeaseGrant::default() });
     assert!(holder.give_up(&LeaseScope::Address, 6).is_empty(), "a stale word");
     assert_eq!(fences(&holder.give_up(&LeaseScope::Address, 7)), [7]);
     assert!(
@@ -113,7 +116,7 @@ fn a_released_lease_is_fenced_at_once_and_returned_when_everything_has_ended() {
     );
 
     assert_eq!(holder.request(2 * MS).returned_address, None);
-    holder.fenced(&LeaseScope::Address, 7);
+    holder.record_fenced(&LeaseScope::Address, 7);
     assert_eq!(holder.request(3 * MS).returned_address, Some(7));
 }
 
@@ -121,7 +124,7 @@ fn a_released_lease_is_fenced_at_once_and_returned_when_everything_has_ended() {
 fn waking_from_suspend_ends_all_leases_but_a_preempted_clock_read_does_not() {
     let mut holder = Holder::new(1, Timing::default(), 0);
     holder.tick(0, 5000 * MS);
-    holder.granted(0, MS, &grant(3));
+    holder.handle_grant(0, MS, &grant(3));
     assert!(holder.tick(2 * MS, 5009 * MS).is_empty());
     assert_eq!(fences(&holder.tick(3 * MS, 5020 * MS)), [3]);
 }
@@ -130,11 +133,11 @@ fn waking_from_suspend_ends_all_leases_but_a_preempted_clock_read_does_not() {
 fn a_radiator_without_its_daemon_gets_no_lease() {
     let timing = Timing::default();
     let mut holder = Holder::new(1, timing, 0);
-    let late = (timing.daemon_absent_max_ms + 1) * MS;
+    let late = (timing.daemon_absent_timeout_ms + 1) * MS;
     assert!(holder.request(late - MS).daemon_alive && !holder.request(late).daemon_alive);
-    assert!(holder.granted(late, late, &grant(3)).is_empty());
-    holder.daemon_answered(late);
-    assert_eq!(holder.granted(late, late, &grant(3)).len(), 1);
+    assert!(holder.handle_grant(late, late, &grant(3)).is_empty());
+    holder.record_daemon_response(late);
+    assert_eq!(holder.handle_grant(late, late, &grant(3)).len(), 1);
 }
 
 #[test]
@@ -142,12 +145,12 @@ fn a_stored_lease_is_resumed_and_an_ended_one_is_returned() {
     let mut holder = Holder::new(1, Timing::default(), 0);
     holder.resume(right(), 3, 500 * MS);
     assert!(holder.holds(&right(), 3, MS));
-    assert_eq!(holder.granted(100 * MS, 101 * MS, &grant(3)).len(), 1);
+    assert_eq!(holder.handle_grant(100 * MS, 101 * MS, &grant(3)).len(), 1);
 
     let mut late = Holder::new(1, Timing::default(), 0);
     late.resume(right(), 3, 500 * MS);
     assert_eq!(late.tick(600 * MS, 0), [HolderAction::Pause { right: right(), epoch: 3 }]);
-    assert_eq!(late.granted(600 * MS, 601 * MS, &grant(3)).len(), 1);
+    assert_eq!(late.handle_grant(600 * MS, 601 * MS, &grant(3)).len(), 1);
 
     let mut fenced = Holder::new(1, Timing::default(), 0);
     fenced.resume(right(), 3, 0);
@@ -299,7 +302,7 @@ fn a_revoked_address_is_renewed_while_it_is_drained_and_no_longer() {
     assert_eq!(ledger.grant(&state, &draining, late - MS, 0).address, Some(7));
     assert_eq!(ledger.grant(&state, &draining, late, 0).address, None);
 
-    holder.fenced(&LeaseScope::Address, 7);
+    holder.record_fenced(&LeaseScope::Address, 7);
     ledger.record_releases(&state, &holder.request(late));
     assert_eq!(ledger.lease_of_address(&state, late), LeaseState::Ended);
 
@@ -456,7 +459,7 @@ impl World {
                 new.resume(right(), epoch, until_ns);
             }
             for (name, epoch) in old.request(now).returned {
-                new.fenced(&LeaseScope::Service(name), epoch);
+                new.record_fenced(&LeaseScope::Service(name), epoch);
             }
             self.holders.insert(node, new);
         }
@@ -505,7 +508,7 @@ impl World {
             let now = self.clocks[&node].at(self.true_ns);
             let request = {
                 let holder = self.holders.get_mut(&node).unwrap();
-                holder.daemon_answered(now);
+                holder.record_daemon_response(now);
                 holder.request(now)
             };
 
@@ -560,7 +563,8 @@ impl World {
                 }
                 RequestStage::Confirming { .. } => {}
                 RequestStage::ToGuard(grant) => {
-                    let changes = self.holders.get_mut(&node).unwrap().granted(message.sent_ns, now, &grant);
+                    let changes =
+                        self.holders.get_mut(&node).unwrap().handle_grant(message.sent_ns, now, &grant);
                     self.execute(node, &changes);
                 }
             }
@@ -581,7 +585,7 @@ impl World {
                 HolderAction::Pause { .. } => {}
                 HolderAction::Fence { right, epoch, .. } => {
                     self.pages.insert(node, (*epoch, 0));
-                    self.holders.get_mut(&node).unwrap().fenced(right, *epoch);
+                    self.holders.get_mut(&node).unwrap().record_fenced(right, *epoch);
                 }
             }
         }

@@ -58,11 +58,10 @@ impl State {
 }
 
 /// The prefix of the names of the secrets with obtained certificates. The host name follows it.
-#[deprecated = "ACME_SECRETS=>ACME_SECRET_PREFIX"]
-pub const ACME_SECRETS: &str = "certificate/acme-of-";
+pub const ACME_SECRET_PREFIX: &str = "certificate/acme-of-";
 
 pub fn acme_secret(hostname: &str) -> String {
-    format!("{ACME_SECRETS}{hostname}")
+    format!("{ACME_SECRET_PREFIX}{hostname}")
 }
 
 /// The public part of the certificate that the web server obtains for mail. A sealed secret has it with its key. This

@@ -31,8 +31,7 @@ const FIRST_CHECK_DELAY_MS: u64 = 5_000;
 const RETIRED_MAX: usize = 8;
 
 /// The names of the secrets with private keys start with this.
-#[deprecated = "DKIM_SECRETS=>DKIM_SECRET_PREFIX"]
-pub const DKIM_SECRETS: &str = "thermidor/dkim/";
+pub const DKIM_SECRET_PREFIX: &str = "thermidor/dkim/";
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -66,8 +65,8 @@ pub struct DkimKey {
     /// When its records were first seen in all domains.
     pub seen_ms: Option<UnixMs>,
     /// When a person was last asked to write its records.
-    #[deprecated = "told_ms=>notified_ms"]
-    pub told_ms: Option<UnixMs>,
+    #[serde(rename = "told_ms")]
+    pub notified_ms: Option<UnixMs>,
 }
 
 /// The TXT record at `SELECTOR._domainkey` of each domain.
@@ -96,13 +95,10 @@ pub enum DkimStep {
     Retire,
     /// Checks for the records. If they are missing, reports that if `should_report` is set, and checks again after
     /// `retry_delay_ms`.
-    #[deprecated = "Look=>Check"]
-    Look {
+    Check {
         public: DkimPublic,
-        #[deprecated = "tell=>should_report"]
-        tell: bool,
-        #[deprecated = "again_ms=>retry_delay_ms"]
-        again_ms: u64,
+        should_report: bool,
+        retry_delay_ms: u64,
     },
     Wait {
         for_ms: u64,
@@ -122,7 +118,7 @@ pub fn dkim_record_name(key: &str) -> String {
 
 impl DkimPublic {
     pub fn secret(&self) -> String {
-        format!("{DKIM_SECRETS}{}", self.name)
+        format!("{DKIM_SECRET_PREFIX}{}", self.name)
     }
 
     pub fn record(&self) -> DkimTxt {
@@ -220,12 +216,16 @@ impl DkimRecord {
                 wait(remaining_ms(seen, SETTLING_TIME_MS, now))
             }
             _ => {
-                let report_in_ms = match newest.told_ms {
+                let report_in_ms = match newest.notified_ms {
                     Some(notified_ms) => remaining_ms(notified_ms, REMINDER_INTERVAL_MS, now),
                     None => remaining_ms(newest.made_ms, PUBLISH_TIMEOUT_MS, now),
                 };
                 let delay_ms = now.abs_diff(newest.made_ms).clamp(FIRST_CHECK_DELAY_MS, HOUR_MS);
-                DkimStep::Look { public: newest.public.clone(), tell: report_in_ms == 0, again_ms: delay_ms }
+                DkimStep::Check {
+                    public: newest.public.clone(),
+                    should_report: report_in_ms == 0,
+                    retry_delay_ms: delay_ms,
+                }
             }
         }
     }
@@ -262,8 +262,8 @@ impl DkimRecord {
         }
 
         let by_hand = is_written_by_hand(view);
-        let told_ms = by_hand.then_some(view.at);
-        let key = DkimKey { public: public.clone(), made_ms: view.at, home_key, seen_ms: None, told_ms };
+        let notified_ms = by_hand.then_some(view.at);
+        let key = DkimKey { public: public.clone(), made_ms: view.at, home_key, seen_ms: None, notified_ms };
         if let Some(unused) = self.next.take() {
             self.remember_retired(unused.public.name);
         }
@@ -310,7 +310,7 @@ impl DkimRecord {
         let is_signing = self.next.is_none();
         let key = self.next.as_mut().or(self.signing.as_mut())?;
         key.seen_ms = None;
-        key.told_ms = Some(view.at);
+        key.notified_ms = Some(view.at);
         Some(DkimEvent::Unpublished { key: key.public.name.clone(), domains: domains.to_vec(), is_signing })
     }
 

@@ -68,7 +68,7 @@ impl SigningHome {
         let published = record.published();
         let published: String = published.iter().map(|txt| txt.selector.trim_end_matches("-rsa")).collect();
         let secrets: String =
-            self.0.secrets.keys().filter_map(|name| name.strip_prefix(DKIM_SECRETS)).collect();
+            self.0.secrets.keys().filter_map(|name| name.strip_prefix(DKIM_SECRET_PREFIX)).collect();
         let signing = record.signing.map(|key| key.public.name).unwrap_or_default();
         format!(
             "signs {signing}, published {published}, secret {secrets}, retired {}",
@@ -98,7 +98,7 @@ fn missing(name: &str) -> DkimChange {
 }
 
 fn check(name: &str, reports: bool, delay_ms: u64) -> DkimStep {
-    DkimStep::Look { public: public(name), tell: reports, again_ms: delay_ms }
+    DkimStep::Check { public: public(name), should_report: reports, retry_delay_ms: delay_ms }
 }
 
 fn fact(event: DkimEvent) -> Fact {

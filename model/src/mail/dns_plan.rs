@@ -2,7 +2,7 @@
 
 use super::caa;
 use super::dns_records::{
-    AUTHORITIES, DMARC_LENIENT, FRIENDS_LATER, MX_PRIORITY, RecordKind, RecordPurpose, WantedRecord,
+    AUTHORITIES, DMARC_LENIENT, FRIEND_PRIORITY_OFFSET, MX_PRIORITY, RecordKind, RecordPurpose, WantedRecord,
 };
 use super::spf;
 use super::unseen::Unseen;
@@ -40,15 +40,14 @@ pub struct PlannedRecord {
     #[serde(flatten)]
     pub record: WantedRecord,
     pub standing: RecordStanding,
-    #[deprecated = "why=>reason"]
-    pub why: Option<String>,
+    #[serde(rename = "why")]
+    pub reason: Option<String>,
     /// The edits that make the record right, in order. Only a record that is missing or differs is written.
     pub edits: Vec<RecordEdit>,
 }
 
 impl PlannedRecord {
-    #[deprecated = "is_to_write=>needs_writing"]
-    pub fn is_to_write(&self) -> bool {
+    pub fn needs_writing(&self) -> bool {
         matches!(self.standing, RecordStanding::Missing | RecordStanding::Differs)
     }
 
@@ -56,14 +55,14 @@ impl PlannedRecord {
     /// records that it has been given before.
     pub fn is_automatic(&self) -> bool {
         match self.record.purpose {
-            RecordPurpose::Address | RecordPurpose::Dkim => self.is_to_write(),
+            RecordPurpose::Address | RecordPurpose::Dkim => self.needs_writing(),
             RecordPurpose::Mx | RecordPurpose::MtaSts => self.standing == RecordStanding::Differs,
             // The home only narrows what it has written itself. A person decides about another account or authority.
             RecordPurpose::Caa => {
                 let mut added = self.edits.iter().flat_map(|edit| &edit.add);
                 let removed = self.edits.iter().flat_map(|edit| &edit.remove);
                 let mut removed_issuers = removed.filter_map(|value| caa::issuer(value));
-                self.is_to_write()
+                self.needs_writing()
                     && added.any(|value| account_in(value).is_some())
                     && removed_issuers
                         .all(|(authority, account)| account.is_none() && AUTHORITIES.contains(&authority))
@@ -73,7 +72,7 @@ impl PlannedRecord {
     }
 
     fn held_back(self, standing: RecordStanding, message: impl Into<String>) -> Self {
-        if self.is_to_write() { Self { standing, why: Some(message.into()), ..self } } else { self }
+        if self.needs_writing() { Self { standing, reason: Some(message.into()), ..self } } else { self }
     }
 
     fn waits_if(self, must_wait: bool, reason: impl Into<String>) -> Self {
@@ -96,8 +95,7 @@ pub struct ZoneSurvey {
 }
 
 /// Returns the names and types that have to be looked up to plan these records.
-#[deprecated = "questions=>needed_queries"]
-pub fn questions(hostname: &str, wanted: &[WantedRecord]) -> BTreeSet<(String, RecordKind)> {
+pub fn needed_queries(hostname: &str, wanted: &[WantedRecord]) -> BTreeSet<(String, RecordKind)> {
     let addresses = [RecordKind::A, RecordKind::Aaaa, RecordKind::Cname];
     let mut all = BTreeSet::from(addresses.map(|kind| (hostname.to_owned(), kind)));
     for record in wanted {
@@ -146,7 +144,7 @@ fn replacing(
     PlannedRecord {
         record: WantedRecord { values: goal.into(), ..record.clone() },
         standing,
-        why: None,
+        reason: None,
         edits,
     }
 }
@@ -158,7 +156,7 @@ pub fn plan(wanted: &[WantedRecord], survey: &ZoneSurvey, turn: bool) -> Vec<Pla
     let unknown = |record: &WantedRecord, error: Unseen| PlannedRecord {
         record: record.clone(),
         standing: RecordStanding::Unknown,
-        why: Some(error.to_string()),
+        reason: Some(error.to_string()),
         edits: Vec::new(),
     };
     wanted
@@ -338,12 +336,15 @@ impl ZonePlanner<'_> {
 
         // Priorities that a person chose stay, if the order is right.
         let own = priority_of(&self.survey.hostname)
-            .filter(|own| *own <= u16::MAX - FRIENDS_LATER)
+            .filter(|own| *own <= u16::MAX - FRIEND_PRIORITY_OFFSET)
             .unwrap_or(MX_PRIORITY);
         let ranked = |value: &String| match mx_parts(value).1 {
             host if host == self.survey.hostname => format!("{own} {host}"),
             host => {
-                format!("{} {host}", priority_of(host).filter(|p| *p > own).unwrap_or(own + FRIENDS_LATER))
+                format!(
+                    "{} {host}",
+                    priority_of(host).filter(|p| *p > own).unwrap_or(own + FRIEND_PRIORITY_OFFSET)
+                )
             }
         };
 

@@ -2,7 +2,7 @@
 
 use super::Unseen;
 use super::*;
-use crate::mail::dns_records::{RecordInputs, wanted};
+use crate::mail::dns_records::{RecordInputs, wanted_records};
 use crate::spec::{MailSpec, RelaySpec, RelayUse};
 use RecordKind::{A, Aaaa, Caa, Cname, Mx, Srv, Txt};
 use RecordStanding::{ByHand, Differs, Missing, Right, Unknown, Waits};
@@ -27,7 +27,7 @@ impl TestZone {
             accounts: BTreeMap::new(),
             message_max_bytes: 1,
             certificate: None,
-            probe_every_s: 1,
+            probe_interval_s: 1,
             features: Box::default(),
         };
         settings.features.dkim = true;
@@ -59,7 +59,7 @@ impl TestZone {
 
     fn plan(&self, turn: bool) -> Vec<PlannedRecord> {
         let hostname = self.settings.hostname.clone();
-        let wanted = wanted(&self.settings, &self.inputs);
+        let wanted = wanted_records(&self.settings, &self.inputs);
         let read = |(name, kind): (String, RecordKind)| {
             let values = if self.unreadable == Some(kind) {
                 Err(Unseen::failed("no answer"))
@@ -69,7 +69,7 @@ impl TestZone {
             ((name, kind), values)
         };
 
-        let found = questions(&hostname, &wanted).into_iter().map(read).collect();
+        let found = needed_queries(&hostname, &wanted).into_iter().map(read).collect();
         let own = ["192.0.2.1", "192.0.2.2", "mail.friend.net", "mail.former-friend.net", FORMER_HOST];
         let own = own.map(String::from).into();
         plan(&wanted, &ZoneSurvey { hostname, own, found, included: self.included.clone() }, turn)
@@ -115,7 +115,7 @@ fn a_new_domain_gets_all_records_at_once() {
     };
     zone.settings.features.relays = vec![relay.clone(), relay];
 
-    zone.write(false, PlannedRecord::is_to_write);
+    zone.write(false, PlannedRecord::needs_writing);
     let expected = r#"mail.example.org A 192.0.2.1
 example.org MX 10 mail.example.org.
 example.org MX 20 mail.friend.net.
@@ -143,7 +143,7 @@ fn each_domain_has_only_the_records_of_what_is_on() {
     let mut zone = TestZone::with(&[]);
     *zone.settings.features = Default::default();
     zone.settings.features.domains.insert("example.net".into());
-    zone.write(false, PlannedRecord::is_to_write);
+    zone.write(false, PlannedRecord::needs_writing);
     let names: BTreeSet<&str> = zone.records.iter().filter_map(|r| r.0.strip_suffix("example.net")).collect();
     assert_eq!(names, ["", "_dmarc.", "_imaps._tcp.", "_submission._tcp.", "_submissions._tcp."].into());
     assert_eq!(zone.at("_dmarc.example.net", Txt), [DMARC_LENIENT]);
@@ -162,14 +162,14 @@ fn the_old_provider_keeps_everything_until_the_mx_is_turned() {
     let mut zone = TestZone::with(&old);
     zone.records.push((DOMAIN.into(), Txt, "v=spf1 include:old.net -all".into()));
 
-    zone.write(false, PlannedRecord::is_to_write);
+    zone.write(false, PlannedRecord::needs_writing);
     assert!(old.iter().all(|(name, kind, value)| zone.at(name, *kind)[0] == *value));
     assert_eq!(zone.at(DOMAIN, Mx).len(), 1);
     assert_eq!(zone.at(DOMAIN, Txt)[1..], ["v=spf1 a:mail.example.org include:old.net -all"]);
     assert_eq!(zone.at("_dmarc.example.org", Txt), [DMARC_LENIENT]);
     assert!(!zone.text().contains("mta-sts"));
 
-    zone.write(true, PlannedRecord::is_to_write);
+    zone.write(true, PlannedRecord::needs_writing);
     assert!(zone.is_right());
     assert_eq!(zone.at(DOMAIN, Mx), ["10 mail.example.org", "20 mail.friend.net"]);
     assert_eq!(zone.at(DOMAIN, Txt)[0], "verification=1");
@@ -189,13 +189,13 @@ fn an_old_provider_behind_our_host_name_keeps_the_mail() {
     for host in [(HOST, A, "198.51.100.1"), (HOST, Cname, "old.net")] {
         let mut zone =
             TestZone::with(&[host, (DOMAIN, Mx, "10 mail.example.org"), ("old.net", A, "198.51.100.1")]);
-        zone.write(false, PlannedRecord::is_to_write);
+        zone.write(false, PlannedRecord::needs_writing);
         assert_eq!(zone.at(HOST, A), ["198.51.100.1"]);
         assert!(!zone.text().contains("mta-sts") && !zone.text().contains("CAA"));
 
         // The records that the alias was in the way of follow in a second round.
-        zone.write(true, PlannedRecord::is_to_write);
-        zone.write(false, PlannedRecord::is_to_write);
+        zone.write(true, PlannedRecord::needs_writing);
+        zone.write(false, PlannedRecord::needs_writing);
         assert!(zone.is_right() && zone.at(HOST, Cname).is_empty());
     }
 }
@@ -215,7 +215,7 @@ fn an_alias_that_the_router_keeps_current_stays() {
         ("box.dyn.net", A, "192.0.2.1"),
         ("box.dyn.net", Aaaa, "2001:db8::1"),
     ]);
-    zone.write(true, PlannedRecord::is_to_write);
+    zone.write(true, PlannedRecord::needs_writing);
     assert!(zone.is_right());
     assert_eq!(zone.records.iter().filter(|r| r.0 == HOST).count(), 1);
 }
@@ -263,7 +263,7 @@ fn spf_records_are_merged_into_one_that_is_valid() {
     ];
     for (existing, merged) in merges {
         let mut zone = TestZone::with(&Vec::from_iter(existing.iter().map(|text| (DOMAIN, Txt, *text))));
-        zone.write(false, PlannedRecord::is_to_write);
+        zone.write(false, PlannedRecord::needs_writing);
         assert_eq!(zone.at(DOMAIN, Txt), [merged]);
     }
 
@@ -295,14 +295,14 @@ fn a_text_is_cut_and_escaped_for_a_zone_file() {
 fn records_that_have_a_former_host_name_do_not_wait_for_the_turn() {
     let mut zone = TestZone::with(&[]);
     zone.settings.hostname = FORMER_HOST.into();
-    zone.write(false, PlannedRecord::is_to_write);
+    zone.write(false, PlannedRecord::needs_writing);
 
     zone.settings.hostname = HOST.into();
     zone.write(false, PlannedRecord::is_automatic);
     assert_eq!(zone.at(HOST, A), ["192.0.2.1"]);
     assert!(is_first_mx(&zone.at(DOMAIN, Mx), HOST), "{}", zone.text());
 
-    zone.write(false, PlannedRecord::is_to_write);
+    zone.write(false, PlannedRecord::needs_writing);
     assert_eq!(zone.at("mta-sts.example.org", Cname), [HOST]);
     assert!(zone.is_right(), "{}", zone.text());
 }
@@ -326,7 +326,7 @@ fn with_a_gateway_each_name_that_leads_here_is_bound_to_the_homes_account() {
         (&shop, Caa, other),
     ]);
 
-    zone.write(false, PlannedRecord::is_to_write);
+    zone.write(false, PlannedRecord::needs_writing);
     assert_eq!(zone.at(HOST, Caa).len(), 3);
 
     let names = [HOST, DOMAIN, &photos, &wiki, &shop, &nowhere, "mta-sts.example.org", "example.net"];
@@ -341,7 +341,7 @@ fn with_a_gateway_each_name_that_leads_here_is_bound_to_the_homes_account() {
     }
     assert_eq!((zone.at(&photos, Caa), zone.at(&shop, Caa)), (vec![OURS.to_owned()], vec![other.to_owned()]));
 
-    zone.write(false, PlannedRecord::is_to_write);
+    zone.write(false, PlannedRecord::needs_writing);
     assert_eq!(zone.at(&shop, Caa), [OURS]);
     let standings = [HOST, &wiki, DOMAIN, &nowhere].map(|name| zone.standing(name, Caa, false));
     assert_eq!(standings, [Right, Right, ByHand, ByHand]);
@@ -352,6 +352,6 @@ fn with_a_gateway_each_name_that_leads_here_is_bound_to_the_homes_account() {
 fn a_gateway_that_only_sends_is_named_in_spf() {
     let mut zone = TestZone::with(&[]);
     zone.inputs.sending_addresses = vec![[198, 51, 100, 7].into()];
-    zone.write(false, PlannedRecord::is_to_write);
+    zone.write(false, PlannedRecord::needs_writing);
     assert_eq!(zone.at(DOMAIN, Txt), ["v=spf1 a:mail.example.org ip4:198.51.100.7 ~all"]);
 }

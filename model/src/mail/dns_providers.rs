@@ -77,8 +77,7 @@ const WITHDRAWN: &[Provider] = &[Provider { name: "infomaniak", keys: &[TOKEN] }
 pub const WITHDRAWN_ADVICE: &str = "move the domain's DNS to another provider, or write `dns: manual`";
 
 /// Returns what is wrong with a withdrawn provider, or `None` for any other.
-#[deprecated = "withdrawal=>withdrawal_reason"]
-pub fn withdrawal(name: &str) -> Option<String> {
+pub fn withdrawal_reason(name: &str) -> Option<String> {
     let is_withdrawn = WITHDRAWN.iter().any(|provider| provider.name == name);
     is_withdrawn.then(|| format!("the home can't maintain MX and SPF records at {name}"))
 }

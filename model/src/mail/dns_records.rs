@@ -9,8 +9,7 @@ use std::net::IpAddr;
 
 pub(super) const MX_PRIORITY: u16 = 10;
 /// What is added to the home's MX priority for its friends, so that senders try them later.
-#[deprecated = "FRIENDS_LATER=>FRIEND_PRIORITY_OFFSET"]
-pub(super) const FRIENDS_LATER: u16 = 10;
+pub(super) const FRIEND_PRIORITY_OFFSET: u16 = 10;
 
 pub(super) const DMARC_LENIENT: &str = "v=DMARC1; p=none";
 
@@ -148,8 +147,7 @@ pub fn domain_of<'a>(settings: &'a MailSpec, name: &str) -> Option<&'a str> {
 }
 
 /// Returns the records in the order in which they are written: what a record relies on comes before it.
-#[deprecated = "wanted=>wanted_records"]
-pub fn wanted(settings: &MailSpec, inputs: &RecordInputs) -> Vec<WantedRecord> {
+pub fn wanted_records(settings: &MailSpec, inputs: &RecordInputs) -> Vec<WantedRecord> {
     let host = settings.hostname.as_str();
     let features = &settings.features;
     let mut list = WantedList { settings, records: Vec::new() };
@@ -209,8 +207,10 @@ impl WantedList<'_> {
         let host = &self.settings.hostname;
         let has_dkim = self.settings.features.dkim;
 
-        let friends =
-            inputs.backup_hosts.iter().map(|friend| format!("{} {friend}", MX_PRIORITY + FRIENDS_LATER));
+        let friends = inputs
+            .backup_hosts
+            .iter()
+            .map(|friend| format!("{} {friend}", MX_PRIORITY + FRIEND_PRIORITY_OFFSET));
         let servers = [format!("{MX_PRIORITY} {host}")].into_iter().chain(friends).collect();
         self.add(RecordPurpose::Mx, domain, RecordKind::Mx, servers);
         self.add(RecordPurpose::Spf, domain, RecordKind::Txt, vec![senders.to_owned()]);

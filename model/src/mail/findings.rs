@@ -428,7 +428,7 @@ pub fn of_tlsa(
 pub fn of_records(records: &[PlannedRecord], can_write: bool) -> Vec<CheckFinding> {
     let finding = |planned: &PlannedRecord| {
         let PlannedRecord { record, standing, .. } = planned;
-        let reason = planned.why.as_deref();
+        let reason = planned.reason.as_deref();
         let key = &format!("record/{}/{}", record.name, record.kind.as_str());
         let fault = RecordFault {
             name: record.name.clone(),

@@ -11,8 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 /// The sizes of the chunks in which a home may want sealed messages handed over, in bytes.
-#[deprecated = "PIECE_BYTES=>CHUNK_BYTES"]
-pub const PIECE_BYTES: RangeInclusive<u64> = 1024..=4 << 20;
+pub const CHUNK_BYTES: RangeInclusive<u64> = 1024..=4 << 20;
 
 const DOMAINS_MAX: usize = 50;
 const RECIPIENTS_MAX: usize = 2000;
@@ -57,7 +56,7 @@ impl HoldOrder {
         let is_sound = self.domains.iter().chain([&self.hostname]).all(|name| is_plain_name(name))
             && is_hex(&self.mailbox, 32)
             && self.recipients.iter().all(|hash| is_hex(hash, 64))
-            && PIECE_BYTES.contains(&self.piece_bytes);
+            && CHUNK_BYTES.contains(&self.piece_bytes);
         if is_sound { Ok(()) } else { Err(HoldRequestError::Malformed) }
     }
 }

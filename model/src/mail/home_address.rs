@@ -38,8 +38,7 @@ impl LanNetwork {
     }
 
     /// Whether a machine in this network can have the address.
-    #[deprecated = "has=>contains"]
-    pub fn has(self, address: Ipv4Addr) -> bool {
+    pub fn contains(self, address: Ipv4Addr) -> bool {
         let (first, last) = self.ends();
         first < address.to_bits() && address.to_bits() < last
     }
@@ -78,7 +77,7 @@ mod tests {
         let network = |prefix| LanNetwork { own: [10, 0, 3, 9].into(), prefix };
         let ends = |prefix| {
             let all = network(prefix).candidates(&[[10, 0, 3, 249].into()]);
-            assert!(all.iter().all(|address| network(prefix).has(*address) && address.octets()[2] == 3));
+            assert!(all.iter().all(|address| network(prefix).contains(*address) && address.octets()[2] == 3));
             Vec::from_iter(all.iter().take(3).map(|address| address.octets()[3]))
         };
 
@@ -89,7 +88,7 @@ mod tests {
         assert!(ends(30).is_empty() && ends(32).is_empty());
 
         let has = [[10, 0, 3, 0], [10, 0, 3, 1], [10, 0, 3, 255], [10, 0, 4, 1]]
-            .map(|address| network(24).has(address.into()));
+            .map(|address| network(24).contains(address.into()));
         assert_eq!(has, [false, true, false, false]);
     }
 }

@@ -10,8 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The start of the names of the secrets that hold the passwords of old mailboxes.
-#[deprecated = "IMPORT_SECRETS=>IMPORT_SECRET_PREFIX"]
-pub const IMPORT_SECRETS: &str = "mail-import/";
+pub const IMPORT_SECRET_PREFIX: &str = "mail-import/";
 
 /// How many messages that were left behind are named.
 pub const NAMED_MAX: usize = 100;
@@ -147,7 +146,7 @@ pub enum ImportsChange {
 
 /// The name of the secret that holds an import's password.
 pub fn import_secret(id: u32) -> String {
-    format!("{IMPORT_SECRETS}{id}")
+    format!("{IMPORT_SECRET_PREFIX}{id}")
 }
 
 impl ImportProgress {

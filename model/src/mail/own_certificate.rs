@@ -23,8 +23,7 @@ const RENEWAL_AGE: Duration = Duration::from_secs(730 * DAY_S);
 const CLOCK_SETTLING_TIME: Duration = Duration::from_secs(3600);
 
 /// The prefix of the names of the secrets with a certificate and its key. The host name follows it.
-#[deprecated = "OWN_SECRETS=>OWN_SECRET_PREFIX"]
-pub const OWN_SECRETS: &str = "certificate/home-of-";
+pub const OWN_SECRET_PREFIX: &str = "certificate/home-of-";
 
 /// Why the container of a new mail host can't be configured for a moment.
 #[derive(Debug, thiserror::Error)]
@@ -32,7 +31,7 @@ pub const OWN_SECRETS: &str = "certificate/home-of-";
 pub struct CertificateAwaited;
 
 pub fn own_secret(host: &str) -> String {
-    format!("{OWN_SECRETS}{host}")
+    format!("{OWN_SECRET_PREFIX}{host}")
 }
 
 /// What everybody may know of the certificate in an [`own_secret`].

@@ -142,8 +142,7 @@ impl State {
 
     /// Records the accounts that `new` removes. Must be called before `new` is declared, and after the records of
     /// renamed services have got their new names.
-    #[deprecated = "note_undeclared_mail_accounts=>record_undeclared_mail_accounts"]
-    pub(crate) fn note_undeclared_mail_accounts(&mut self, new: &HomeSpec) {
+    pub(crate) fn record_undeclared_mail_accounts(&mut self, new: &HomeSpec) {
         let renamed = self.renamed(new);
         let mut leaving = Vec::new();
         for (service, settings) in self.mail_services() {

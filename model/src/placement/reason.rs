@@ -3,7 +3,7 @@
 use super::{BrokenVolume, Confinement, Hindrance, Unwelcome};
 use crate::name::{ServiceName, VolumeName, joined};
 use crate::spec::units::rounded_duration;
-use crate::telemetry::ENGINE_AWAY_MAX_MS;
+use crate::telemetry::ENGINE_AWAY_TIMEOUT_MS;
 use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
@@ -189,7 +189,7 @@ impl Compulsion {
             Self::Crashing { error } => format!("it keeps crashing on {here} ({error})"),
             Self::EngineAway => format!(
                 "the container engine on {here} has not answered for {}",
-                rounded_duration(ENGINE_AWAY_MAX_MS)
+                rounded_duration(ENGINE_AWAY_TIMEOUT_MS)
             ),
             Self::Unwelcome(reason) => format!("{here} {reason}"),
             Self::Hindered(hindrance) => hindrance.to_string(),

@@ -291,7 +291,7 @@ fn a_changed_declaration_recreates_the_container_in_the_same_epoch() {
     assert_eq!(next(&state, &actual), Step::Stop { epoch: 1 });
     actual.containers = [(mail(), Container { running: false, epoch: 1, current: false })].into();
     assert_eq!(next(&state, &actual), Step::Prepare);
-    actual.resting = [mail()].into();
+    actual.backing_off = [mail()].into();
     actual.containers = container(false, 1);
     assert_eq!(next(&state, &actual), Step::Rest("waits before its next start"));
 }
@@ -301,8 +301,8 @@ fn a_service_blocked_by_a_restore_stops_but_its_volume_stays_attached() {
     use crate::restore::{RestoreOptions, RestoreOrder, RestoreStage};
     let mut state = serving_home(3, ME);
     let order = |order| Command::Restore { service: mail(), order };
-    let wish = RestoreOptions::default();
-    done(&mut state, order(RestoreOrder::Begin { wish }));
+    let options = RestoreOptions::default();
+    done(&mut state, order(RestoreOrder::Begin { options }));
     let mut actual = serving();
     assert_eq!(next(&state, &actual), Step::Rest("runs"), "while its files are brought");
 

@@ -160,7 +160,7 @@ impl DeclarationRefusal {
                  radiators would then take over: name a friend, a rest-server, a bucket, or an NFS or SMB share"
             )),
             Self::TieBreakerWithoutVault { name, why } => {
-                let (text, hint) = why.explained(name);
+                let (text, hint) = why.explain(name);
                 refused(format!("`tie_breaker`: {text}")).advise(": ", hint)
             }
 

@@ -26,7 +26,7 @@ impl SettingRefusal {
         match self {
             Self::HomeModeHasNoEnd => refused("the mode home has no end".into())
                 .advise(": ", "give `--until` with away, holiday or summer"),
-            Self::ModeEndsInPast(mode) => refused(format!("the mode {} can't end in the past", mode.word())),
+            Self::ModeEndsInPast(mode) => refused(format!("the mode {} can't end in the past", mode.name())),
             Self::TargetOutOfRange { celsius } => {
                 let (lowest, highest) = TARGET_RANGE_C;
                 refused(format!("{celsius} °C is out of range"))

@@ -3,7 +3,7 @@
 use super::plain::refused;
 use crate::name::ServiceName;
 use crate::problem::Problem;
-use crate::update::{IF_FULL, UPDATE_LIMIT_MAX_S};
+use crate::update::{FULL_VOLUME_HINT, UPDATE_LIMIT_MAX_S};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -35,8 +35,8 @@ pub enum UpdateRefusal {
     NeedsAllParts {
         app: ServiceName,
     },
-    #[deprecated = "BadWish=>BadRequest"]
-    BadWish,
+    #[serde(rename = "BadWish")]
+    BadRequest,
     LimitTooLong,
     NoneUnderWay {
         service: ServiceName,
@@ -114,7 +114,7 @@ impl UpdateRefusal {
                     format!("let all of {app} run until the update ends, which `thermidor status` shows"),
                 )
             }
-            Self::BadWish => refused(format!(
+            Self::BadRequest => refused(format!(
                 "an update needs a new version, and limits of at most {UPDATE_LIMIT_MAX_S} s"
             )),
             Self::LimitTooLong => {
@@ -127,11 +127,11 @@ impl UpdateRefusal {
             }
             Self::CancelledTooLate { service } => {
                 refused(format!("{service} is going back, which can no longer be cancelled"))
-                    .advise(". ", IF_FULL)
+                    .advise(". ", FULL_VOLUME_HINT)
             }
             Self::DeclaredWhileGoingBack { service } => {
                 refused(format!("{service} must keep its images, files and volumes until it has gone back"))
-                    .advise(". ", IF_FULL)
+                    .advise(". ", FULL_VOLUME_HINT)
             }
             Self::DeclaredWhileUnderWay { service } => {
                 refused(format!("{service} must keep its images, files and volumes until its update is over"))

@@ -3,7 +3,7 @@
 
 use super::units::size_text;
 use super::{HomeSpec, RecipeSpec, ServiceSpec, VaultSpec};
-use crate::backup::{BackupMode, BackupSpec, NOT_FOLDERS, Subject};
+use crate::backup::{BackupMode, BackupSpec, RESERVED_FOLDER_NAMES, Subject};
 use crate::name::{HomeName, SPREAD, ServiceName, VolumeName};
 use crate::state::State;
 use std::collections::BTreeSet;
@@ -28,7 +28,7 @@ impl HomeSpec {
     pub fn backup_warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
         for (name, service) in &self.services {
-            if service.backup.is_some() && NOT_FOLDERS.contains(&name.as_str()) {
+            if service.backup.is_some() && RESERVED_FOLDER_NAMES.contains(&name.as_str()) {
                 warnings.push(format!(
                     "`services.{name}.backup`: a service called {name} can't be backed up, since restic uses that name \
                      in a vault: rename the service"

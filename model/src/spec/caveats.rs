@@ -22,8 +22,7 @@ impl Caveat {
         [Self::NoVpn, Self::NoMiddlewares, Self::OwnCopies, Self::FixedEnvFile, Self::EmptyFolders];
 
     /// Returns the caveat's name in `accept:`.
-    #[deprecated = "word=>as_str"]
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::NoVpn => "no-vpn",
             Self::NoMiddlewares => "no-middlewares",

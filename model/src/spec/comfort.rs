@@ -73,15 +73,14 @@ impl Weekdays {
     }
 
     /// Whether the set contains a day, where Monday is 0.
-    #[deprecated = "has=>contains"]
-    pub fn has(self, day: u16) -> bool {
+    pub fn contains(self, day: u16) -> bool {
         self.0 & 1 << (day % 7) != 0
     }
 }
 
 impl fmt::Display for Weekdays {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let days: Vec<u16> = (0..7).filter(|day| self.has(*day)).collect();
+        let days: Vec<u16> = (0..7).filter(|day| self.contains(*day)).collect();
         let name = |day: &u16| &DAY_NAMES[usize::from(*day)][..3];
         let runs = days.chunk_by(|day, next| day + 1 == *next).map(|run| match run {
             [first, _, .., last] => format!("{}-{}", name(first), name(last)),
@@ -99,17 +98,16 @@ impl ComfortSpan {
     }
 
     /// Whether the span covers a minute, counted from Monday, 00:00.
-    #[deprecated = "holds=>covers"]
-    pub fn holds(&self, minute_of_week: u16) -> bool {
+    pub fn covers(&self, minute_of_week: u16) -> bool {
         let begun = minute_of_week + WEEK_MINUTES - self.from_minute;
         let length = (self.until_minute + DAY_MINUTES - self.from_minute - 1) % DAY_MINUTES + 1;
-        begun % DAY_MINUTES < length && self.days.is_none_or(|days| days.has(begun / DAY_MINUTES))
+        begun % DAY_MINUTES < length && self.days.is_none_or(|days| days.contains(begun / DAY_MINUTES))
     }
 
     /// Whether both spans cover some minute, and neither takes precedence.
     pub fn clashes_with(&self, other: &Self) -> bool {
         self.rank() == other.rank()
-            && (0..WEEK_MINUTES).any(|minute| self.holds(minute) && other.holds(minute))
+            && (0..WEEK_MINUTES).any(|minute| self.covers(minute) && other.covers(minute))
     }
 
     /// Returns the span as home.yaml has it: `mon-fri 08:00-17:00`.
@@ -126,7 +124,7 @@ impl ComfortSpan {
 impl ComfortSpec {
     /// Returns the target at a minute of the local week, in °C.
     pub fn target_at(&self, minute_of_week: u16) -> f64 {
-        let covering = self.schedule.iter().filter(|span| span.holds(minute_of_week));
+        let covering = self.schedule.iter().filter(|span| span.covers(minute_of_week));
         covering.max_by_key(|span| span.rank()).map_or(self.target_c, |span| span.target_c)
     }
 

@@ -388,18 +388,17 @@ pub struct MailSpec {
     pub certificate: Option<CertificateSpec>,
     /// The interval between the probe's test messages.
     #[serde(default = "default_probe_interval_s")]
-    #[deprecated = "probe_every_s=>probe_interval_s"]
-    pub probe_every_s: u64,
+    #[serde(rename = "probe_every_s")]
+    pub probe_interval_s: u64,
     #[serde(default, skip_serializing_if = "is_default")]
     pub features: Box<MailFeatures>,
 }
 
 /// The default interval between the mail probe's messages.
-#[deprecated = "PROBE_EVERY_DEFAULT_S=>PROBE_INTERVAL_DEFAULT_S"]
-pub const PROBE_EVERY_DEFAULT_S: u64 = 3600;
+pub const PROBE_INTERVAL_DEFAULT_S: u64 = 3600;
 
 const fn default_probe_interval_s() -> u64 {
-    PROBE_EVERY_DEFAULT_S
+    PROBE_INTERVAL_DEFAULT_S
 }
 
 /// A certificate that a person provides.

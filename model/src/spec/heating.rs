@@ -142,8 +142,8 @@ pub struct RadiatorHeating {
     /// `comfort.surplus`, a tank's target with power of one's own. The default is 60 °C, or the target if that is more.
     pub surplus_c: Option<f64>,
     /// `comfort.disinfect`: the longest time between two disinfections of a tank. The default depends on its size.
-    #[deprecated = "disinfect_every_s=>disinfect_interval_s"]
-    pub disinfect_every_s: Option<u64>,
+    #[serde(rename = "disinfect_every_s")]
+    pub disinfect_interval_s: Option<u64>,
     /// `air:`
     pub air: AirSpec,
     /// `room:`

@@ -39,7 +39,7 @@ pub use comfort::{ComfortSpan, ComfortSpec, DAY_MINUTES, WEEK_MINUTES, Weekdays,
 pub(crate) use declaration::is_default;
 pub use declaration::{
     AddressSpec, BackupPlaceSpec, BuildSpec, CertificateSpec, EnvValue, HealthSpec, HeatClass, Heats,
-    HomeSpec, MailAccountSpec, MailSpec, MountSpec, OnDegraded, PROBE_EVERY_DEFAULT_S, PlaceSpec,
+    HomeSpec, MailAccountSpec, MailSpec, MountSpec, OnDegraded, PROBE_INTERVAL_DEFAULT_S, PlaceSpec,
     PlacementSpec, PortSpec, RadiatorSpec, RecipeSpec, RegistrySpec, STOP_GRACE_DEFAULT_S, SecretName,
     SensorSpec, ServiceSpec, VAULT_PORT, VaultSpec, VaultTermsSpec, VolumeDriver, VolumeSpec,
 };

@@ -116,8 +116,7 @@ impl Reminder {
     ];
 
     /// Returns the reminder's name in `silence:`.
-    #[deprecated = "word=>as_str"]
-    pub fn word(self) -> &'static str {
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::Backup => "backup",
             Self::Kit => "kit",

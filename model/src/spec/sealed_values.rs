@@ -2,7 +2,7 @@
 //! and the URLs and commands of sensors, plugs and notifications. The state has a placeholder for each, and their table
 //! as a secret, so a witness can't read them.
 
-use super::used_variables::{OF_HOME, UsedVariable, UsedVariables, names_a_secret};
+use super::used_variables::{HOME_OWNER, UsedVariable, UsedVariables, names_a_secret};
 use super::{BuildSpec, EnvValue, HealthSpec, HomeSpec, MountSource, Origin, PartSpec, ServiceSpec};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -193,7 +193,7 @@ impl HomeSpec {
                 Some(service) => json_of(service),
                 None => json_of(&sealed),
             };
-            let whose = if owner == OF_HOME { "home.yaml" } else { owner };
+            let whose = if owner == HOME_OWNER { "home.yaml" } else { owner };
             let is_readable = |(name, used): &(&String, &UsedVariable)| {
                 let UsedVariable::Set(value) = used else { return false };
                 names_a_secret(name) && value.len() >= PASSWORD_MIN_BYTES && contains_value(&stored, value)

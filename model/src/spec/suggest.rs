@@ -41,8 +41,7 @@ pub fn unknown_name<'a>(kind: &str, given: &str, known: impl IntoIterator<Item =
 }
 
 /// Quotes a word as it has to be typed in a shell.
-#[deprecated = "shell_word=>shell_quote"]
-pub fn shell_word(word: &str) -> Cow<'_, str> {
+pub fn shell_quote(word: &str) -> Cow<'_, str> {
     shlex::Quoter::new().allow_nul(true).quote(word).expect("only a zero byte is ever refused")
 }
 

@@ -7,13 +7,11 @@ use std::collections::BTreeMap;
 pub const SHELL_FILE: &str = ".thermidor.env";
 
 /// The key in [`UsedVariables`] for the variables of home.yaml itself.
-#[deprecated = "OF_HOME=>HOME_OWNER"]
-pub const OF_HOME: &str = "";
+pub const HOME_OWNER: &str = "";
 
 /// The prefix that makes the path of a missing optional env file a key among the variables. It can't clash with a
 /// variable, because no name has a space.
-#[deprecated = "MISSING_FILE=>MISSING_FILE_PREFIX"]
-pub const MISSING_FILE: &str = "missing ";
+pub const MISSING_FILE_PREFIX: &str = "missing ";
 
 /// The used variables, by the name of the app and then of the variable.
 pub type UsedVariables = BTreeMap<String, BTreeMap<String, UsedVariable>>;
@@ -58,9 +56,8 @@ pub struct VariableLog {
 
 impl VariableLog {
     /// Records the variables in a text as it is written. `unset` are the variables without value or default.
-    #[deprecated = "note=>record"]
-    pub fn note(&mut self, text: &str, variables: &BTreeMap<String, String>, unset: &[String]) {
-        self.note_set(text, variables);
+    pub fn record(&mut self, text: &str, variables: &BTreeMap<String, String>, unset: &[String]) {
+        self.record_set(text, variables);
         for name in names_in(text) {
             self.current.entry(name.to_owned()).or_insert(UsedVariable::Defaulted);
         }
@@ -73,8 +70,7 @@ impl VariableLog {
     }
 
     /// Records only the variables that are set, because in an env file the others may come from its own lines.
-    #[deprecated = "note_set=>record_set"]
-    pub fn note_set(&mut self, text: &str, variables: &BTreeMap<String, String>) {
+    pub fn record_set(&mut self, text: &str, variables: &BTreeMap<String, String>) {
         for (name, value) in names_in(text).into_iter().filter_map(|name| variables.get_key_value(name)) {
             if !matches!(self.current.get(name), Some(UsedVariable::Set(_))) {
                 self.current.insert(name.clone(), UsedVariable::Set(value.clone()));
@@ -83,15 +79,13 @@ impl VariableLog {
     }
 
     /// Records a variable that is passed on by its name alone. If it is not set, the image's own value counts.
-    #[deprecated = "note_passed_on=>record_passed_on"]
-    pub fn note_passed_on(&mut self, name: &str, variables: &BTreeMap<String, String>) {
-        self.note(&format!("${name}"), variables, &[]);
+    pub fn record_passed_on(&mut self, name: &str, variables: &BTreeMap<String, String>) {
+        self.record(&format!("${name}"), variables, &[]);
     }
 
     /// Records an optional env file that is not there.
-    #[deprecated = "note_missing_file=>record_missing_file"]
-    pub fn note_missing_file(&mut self, path: &str) {
-        self.current.insert(format!("{MISSING_FILE}{path}"), UsedVariable::Defaulted);
+    pub fn record_missing_file(&mut self, path: &str) {
+        self.current.insert(format!("{MISSING_FILE_PREFIX}{path}"), UsedVariable::Defaulted);
     }
 
     /// Assigns the variables that were recorded since the last call to `owner`.

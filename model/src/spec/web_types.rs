@@ -62,8 +62,7 @@ pub fn is_lan_name(name: &str) -> bool {
 pub const INNER_PORT_FIRST: u16 = 61_000;
 
 /// Returns each published port of a service, with its part if the service is an app.
-#[deprecated = "published=>published_ports"]
-pub fn published(service: &ServiceSpec) -> Vec<(Option<String>, AppPort)> {
+pub fn published_ports(service: &ServiceSpec) -> Vec<(Option<String>, AppPort)> {
     let tcp = |port: &PortSpec| AppPort { published: port.published, target: port.target, udp: false };
     match &service.app {
         Some(app) => app.ports().map(|(part, port)| (Some(part.clone()), port)).collect(),
@@ -114,7 +113,7 @@ impl HomeSpec {
     /// moments, so a port must not pass from one site to another.
     pub fn keep_inner_ports(&mut self, old: Option<&HomeSpec>) {
         let mut taken: BTreeSet<u16> =
-            self.services.values().flat_map(published).map(|(_, port)| port.published).collect();
+            self.services.values().flat_map(published_ports).map(|(_, port)| port.published).collect();
         let old_ports =
             old.into_iter().flat_map(|old| old.sites()).map(|(_, site)| (site.address(), site.inner_port));
         let old_ports: BTreeMap<String, u16> = old_ports.filter(|(_, port)| !taken.contains(port)).collect();

@@ -68,8 +68,8 @@ pub struct CrawledSite {
     pub url: String,
     /// How many links deep the crawler goes from `url`.
     pub depth: u32,
-    #[deprecated = "every_ms=>interval_ms"]
-    pub every_ms: u64,
+    #[serde(rename = "every_ms")]
+    pub interval_ms: u64,
 }
 
 impl CrawledSite {

@@ -29,8 +29,7 @@ pub struct Addition {
 /// whole lines, because a section is written in flow style (`services: { ... }`) or in another unusual form.
 ///
 /// Whether the result is a valid home.yaml is for the caller to check, with [`adds_only`].
-#[deprecated = "extended=>with_entries"]
-pub fn extended(text: &str, entries: &[Entry]) -> Option<(String, Vec<Addition>)> {
+pub fn with_entries(text: &str, entries: &[Entry]) -> Option<(String, Vec<Addition>)> {
     let body = text.strip_prefix('\u{feff}').unwrap_or(text);
     let root = yaml_tree::parse(body, &mut Findings::default())?;
     let Value::Map(sections) = &root.value else { return None };
@@ -82,11 +81,13 @@ fn content(root: &Node, without: &[Entry]) -> Vec<String> {
             Value::Map(entries) => {
                 let kept = entries.iter().filter(|(key, _)| !is_left_out(section, key));
                 values.extend(
-                    kept.map(|(key, node)| format!("{}.{}: {}", section.text, key.text, plain(node))),
+                    kept.map(|(key, node)| {
+                        format!("{}.{}: {}", section.text, key.text, canonical_text(node))
+                    }),
                 );
             }
             Value::Null => {}
-            _ => values.push(format!("{}: {}", section.text, plain(node))),
+            _ => values.push(format!("{}: {}", section.text, canonical_text(node))),
         }
     }
 
@@ -94,14 +95,13 @@ fn content(root: &Node, without: &[Entry]) -> Vec<String> {
 }
 
 /// Renders a value without its position, so that values can be compared.
-#[deprecated = "plain=>canonical_text"]
-pub(super) fn plain(node: &Node) -> String {
+pub(super) fn canonical_text(node: &Node) -> String {
     match &node.value {
         Value::Null => "null".into(),
         Value::Text(text) => format!("{text:?}"),
-        Value::List(items) => format!("{:?}", items.iter().map(plain).collect::<Vec<_>>()),
+        Value::List(items) => format!("{:?}", items.iter().map(canonical_text).collect::<Vec<_>>()),
         Value::Map(entries) => {
-            let entries = entries.iter().map(|(key, node)| (&key.text, plain(node)));
+            let entries = entries.iter().map(|(key, node)| (&key.text, canonical_text(node)));
             format!("{:?}", entries.collect::<Vec<_>>())
         }
     }
@@ -231,7 +231,8 @@ mod tests {
 
     /// Adds a service, and checks that nothing else changed and that only whole lines were added.
     fn grown(text: &str) -> String {
-        let (grown, additions) = extended(text, &entries()).unwrap_or_else(|| panic!("no place in {text:?}"));
+        let (grown, additions) =
+            with_entries(text, &entries()).unwrap_or_else(|| panic!("no place in {text:?}"));
         assert!(adds_only(&spec(text), &spec(&grown), &"web".parse().unwrap()), "{grown}");
 
         let mut kept: Vec<&str> = grown.lines().collect();
@@ -303,11 +304,11 @@ mod tests {
             "services:\n  notes:\n    image: notes\n    command: |+\n      a\n\n\n",
         ];
         for form in forms {
-            assert_eq!(extended(&format!("{HOME}{form}"), &entries()), None, "{form}");
+            assert_eq!(with_entries(&format!("{HOME}{form}"), &entries()), None, "{form}");
         }
 
         for text in ["{ home: maison }\n", "- home\n", "", "home: [\n"] {
-            assert_eq!(extended(text, &entries()), None, "{text}");
+            assert_eq!(with_entries(text, &entries()), None, "{text}");
         }
     }
 
@@ -315,7 +316,7 @@ mod tests {
     fn any_other_change_is_detected() {
         let old = spec(HOME);
         let web = "web".parse().unwrap();
-        let (text, _) = extended(HOME, &entries()).unwrap();
+        let (text, _) = with_entries(HOME, &entries()).unwrap();
         assert!(!adds_only(&old, &spec(&text.replace("250", "300")), &web));
         assert!(!adds_only(&old, &old, &web));
     }

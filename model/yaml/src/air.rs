@@ -25,7 +25,8 @@ pub(super) fn read(
     }
 
     let mut fields = Fields::of(node, key.place, path, findings)?;
-    let mail_fields = fields.take("mail").and_then(|n| Fields::of(n, n.place, &fields.at("mail"), findings));
+    let mail_fields =
+        fields.take("mail").and_then(|n| Fields::of(n, n.place, &fields.path_of("mail"), findings));
     for name in SENSORS.into_iter().filter(|name| fields.place_of(name).is_none()) {
         if let Some(place) = mail_fields.as_ref().and_then(|mail_fields| mail_fields.place_of(name)) {
             findings
@@ -46,17 +47,18 @@ pub(super) fn read(
 }
 
 fn read_mail(mut fields: Fields<'_>, findings: &mut Findings) -> AirMailSpec {
-    let co2_ppm =
-        fields.take("co2").and_then(|n| number(n, &fields.at("co2"), "in ppm", 400.0..=10_000.0, findings));
+    let co2_ppm = fields
+        .take("co2")
+        .and_then(|n| number(n, &fields.path_of("co2"), "in ppm", 400.0..=10_000.0, findings));
     let humidity_percent = fields
         .take("humidity")
-        .and_then(|n| number(n, &fields.at("humidity"), "in %", 1.0..=100.0, findings));
+        .and_then(|n| number(n, &fields.path_of("humidity"), "in %", 1.0..=100.0, findings));
 
     let window_ms = fields.read_within("window", duration, 1000..=86_400_000, findings);
     let window_s = window_ms.map(|ms| ms.div_ceil(1000));
     let mut mail = AirMailSpec { co2_ppm, humidity_percent, window_s, ..AirMailSpec::default() };
 
-    let path = fields.at("presence");
+    let path = fields.path_of("presence");
     for (given, place) in fields.take_texts("presence", findings) {
         match span_minutes(given).filter(|(from, to)| from != to) {
             Some((from, to)) => mail.presence_hours.push(Window { from, to }),

@@ -5,7 +5,7 @@ use super::diagnostics::Findings;
 use super::fields::{Fields, duration, items, name, one_of, text};
 use super::yaml_tree::{Key, Node, Value, as_text, entries, get};
 use thermidor_model::ServiceName;
-use thermidor_model::backup::{BackupMode, BackupSpec, RETRY_MAX_MS, Retention, UploadLimit, Window};
+use thermidor_model::backup::{BackupMode, BackupSpec, RETRY_DELAY_MAX_MS, Retention, UploadLimit, Window};
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::units::span_minutes;
 use thermidor_model::spec::{HomeSpec, ServiceSpec, size_bytes};
@@ -21,15 +21,14 @@ const INTERVAL_MS: std::ops::RangeInclusive<u64> = 60_000..=31 * 86_400_000;
 /// The allowed intervals between test restores.
 const TEST_RESTORE_INTERVAL_MS: std::ops::RangeInclusive<u64> = 60_000..=366 * 86_400_000;
 /// The allowed delays before a failed backup is tried again.
-const RETRY_DELAY_MS: std::ops::RangeInclusive<u64> = 1_000..=RETRY_MAX_MS;
+const RETRY_DELAY_MS: std::ops::RangeInclusive<u64> = 1_000..=RETRY_DELAY_MAX_MS;
 
 /// The allowed limits of uploads, in bytes a second. With less, restic would wait so long for its buffers to empty
 /// that it would count as stuck.
 const UP_BYTES_S: std::ops::RangeInclusive<u64> = 64 << 10..=1 << 40;
 
 /// Reads the top-level `backup:`. Returns what services inherit, and the limits of uploads.
-#[deprecated = "of_home=>read_home_backup"]
-pub(super) fn of_home(
+pub(super) fn read_home_backup(
     key: &Key,
     node: &Node,
     findings: &mut Findings,
@@ -172,13 +171,14 @@ fn check_own(service: &ServiceSpec, backup: &BackupSpec, own: &Node, path: &str,
 /// Returns `base`, changed by the keys that are written. `to` and `spread` count as one key.
 fn settings(fields: &mut Fields<'_>, base: &BackupSpec, findings: &mut Findings) -> BackupSpec {
     let mut backup = base.clone();
-    backup.every_ms = fields.read_within("every", duration, INTERVAL_MS, findings).unwrap_or(base.every_ms);
+    backup.interval_ms =
+        fields.read_within("every", duration, INTERVAL_MS, findings).unwrap_or(base.interval_ms);
 
     if let Some(node) = fields.take("spread") {
-        backup.spread = spread(node, &fields.at("spread"), findings).unwrap_or_default();
+        backup.spread = spread(node, &fields.path_of("spread"), findings).unwrap_or_default();
         backup.to = fields.read("to", friends, findings).unwrap_or_default();
     } else if base.names().next().is_none() {
-        backup.to = fields.read_needed("to", "[disk]", friends, findings).unwrap_or_default();
+        backup.to = fields.read_required("to", "[disk]", friends, findings).unwrap_or_default();
     } else if let Some(to) = fields.read("to", friends, findings) {
         backup.to = to;
         backup.spread.clear();
@@ -188,12 +188,13 @@ fn settings(fields: &mut Fields<'_>, base: &BackupSpec, findings: &mut Findings)
         backup.exclude = exclude;
     }
     if let Some(node) = fields.take("keep") {
-        backup.keep = retention(node, &fields.at("keep"), base.keep, findings).unwrap_or(base.keep);
+        backup.keep = retention(node, &fields.path_of("keep"), base.keep, findings).unwrap_or(base.keep);
     }
     if fields.place_of("windows").is_some() {
         backup.windows = windows(fields, "windows", findings);
     }
-    backup.drill_ms = fields.read("drill", test_interval, findings).unwrap_or(base.drill_ms);
+    backup.test_restore_interval_ms =
+        fields.read("drill", test_interval, findings).unwrap_or(base.test_restore_interval_ms);
     backup.retry_ms =
         fields.read_within("retry", duration, RETRY_DELAY_MS, findings).unwrap_or(base.retry_ms);
     backup.mode = fields.read("while", mode, findings).or(base.mode);
@@ -325,7 +326,7 @@ fn spread(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<HomeNa
 }
 
 pub(super) fn windows(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Vec<Window> {
-    let path = fields.at(key);
+    let path = fields.path_of(key);
     let mut windows = Vec::new();
     for (given, place) in fields.take_texts(key, findings) {
         match span_minutes(given).filter(|(from, to)| from != to) {
@@ -361,7 +362,7 @@ pub(super) fn limits_by_hours(up: &Node, path: &str, findings: &mut Findings) ->
                 .help("write it as in `\"07:00-23:00\": 256k`; it may pass midnight");
             continue;
         };
-        if let Some(bytes_s) = rate(given, &spans.at(&key.text), findings) {
+        if let Some(bytes_s) = rate(given, &spans.path_of(&key.text), findings) {
             limits.push(UploadLimit { hours: Some(Window { from, to }), bytes_s });
         }
     }

@@ -46,21 +46,22 @@ pub(super) fn add_disks_in_turn(spec: &mut HomeSpec) {
 /// Reads one entry. `disks` are the names of all places that are folders.
 fn place(key: &Key, node: &Node, disks: &[&str], findings: &mut Findings) -> Option<BackupPlaceSpec> {
     let mut fields = Fields::of(node, key.place, &format!("backup_places.{}", key.text), findings)?;
-    let address = fields.read_needed("address", "/mnt/usb", address, findings);
+    let address = fields.read_required("address", "/mnt/usb", address, findings);
 
     let usual_secret = format!("backup/{}", key.text);
     let secret = if address.as_ref().is_some_and(PlaceAddress::needs_password) {
-        fields.need("password", &format!("secret:{usual_secret}"), findings)
+        fields.require("password", &format!("secret:{usual_secret}"), findings)
     } else {
         fields.take("password")
     };
-    let password = secret.and_then(|node| password(node, &fields.at("password"), &usual_secret, findings));
+    let password =
+        secret.and_then(|node| password(node, &fields.path_of("password"), &usual_secret, findings));
 
     let host_keys = host_keys(&mut fields, findings);
     let is_sftp = matches!(address.as_ref().map(PlaceAddress::kind), Some(PlaceKind::Sftp { .. }));
     if host_keys.is_empty() && is_sftp {
         findings
-            .error(key.place, format!("`{}` must list the server's keys", fields.at("host_keys")))
+            .error(key.place, format!("`{}` must list the server's keys", fields.path_of("host_keys")))
             .help("copy them from `ssh-keyscan HOST`, or let `thermidor add backup` write the whole entry");
     }
 
@@ -127,7 +128,7 @@ fn address(node: &Node, path: &str, findings: &mut Findings) -> Option<PlaceAddr
 }
 
 fn host_keys(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<String> {
-    let path = fields.at("host_keys");
+    let path = fields.path_of("host_keys");
     let mut keys = Vec::new();
     for (given, place) in fields.take_texts("host_keys", findings) {
         match BackupPlaceSpec::host_key_in(given) {

@@ -52,15 +52,15 @@ pub(super) fn read(node: &Node, service: &str, findings: &mut Findings) -> Optio
 
     let mut fields = Fields::of(node, node.place, &path, findings)?;
     let context = match fields.take("context") {
-        Some(node) => folder(node, &fields.at("context"), findings),
+        Some(node) => folder(node, &fields.path_of("context"), findings),
         None => Some(".".to_string()),
     };
     let dockerfile = match fields.take("dockerfile") {
-        Some(node) => non_empty_text(node, &fields.at("dockerfile"), findings).map(str::to_string),
+        Some(node) => non_empty_text(node, &fields.path_of("dockerfile"), findings).map(str::to_string),
         None => Some("Dockerfile".to_string()),
     };
     let args =
-        fields.take("args").map_or_else(BTreeMap::new, |n| build_args(n, &fields.at("args"), findings));
+        fields.take("args").map_or_else(BTreeMap::new, |n| build_args(n, &fields.path_of("args"), findings));
 
     let instead = "a build is a folder, its Dockerfile and `args:`; put the rest into the Dockerfile";
     fields.refuse(BUILD_REFUSED, instead, findings);

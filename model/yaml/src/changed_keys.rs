@@ -1,6 +1,6 @@
 //! Replaces or removes one key in the text of a home.yaml: all else stays as it is.
 
-use super::addition::plain;
+use super::addition::canonical_text;
 use super::diagnostics::Findings;
 use super::new_keys::{NewKey, with_keys};
 use super::yaml_tree::{self, Node, Value, entries, get};
@@ -65,11 +65,11 @@ fn with_value(text: &str, path: &[&str], key: &str, value: Option<&str>) -> Opti
 
     let value_and_rest = |mut root: Node| {
         let taken = take(&mut root, path, key);
-        (taken.as_ref().map(plain), plain(&root))
+        (taken.as_ref().map(canonical_text), canonical_text(&root))
     };
     let root = parse_tree(text)?;
     let (present, rest) = value_and_rest(root.clone());
-    let wanted = (value.and_then(parse_tree).as_ref().map(plain), rest);
+    let wanted = (value.and_then(parse_tree).as_ref().map(canonical_text), rest);
     if present == wanted.0 {
         return Some(text.to_owned());
     }

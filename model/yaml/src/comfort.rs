@@ -65,10 +65,10 @@ pub(super) fn read(
         Some(target_c)
     };
 
-    let target = fields.need("target", "20", findings);
-    let target = target.and_then(|n| Some((read_target(n, &fields.at("target"), findings)?, n.place)));
+    let target = fields.require("target", "20", findings);
+    let target = target.and_then(|n| Some((read_target(n, &fields.path_of("target"), findings)?, n.place)));
     let spans =
-        fields.take("schedule").and_then(|n| Fields::of(n, n.place, &fields.at("schedule"), findings));
+        fields.take("schedule").and_then(|n| Fields::of(n, n.place, &fields.path_of("schedule"), findings));
     let schedule = spans.map_or_else(Vec::new, |spans| schedule(spans, findings, read_target));
 
     let (foreign_keys, meant_for, heated): (&[&str], _, _) = if is_tank {
@@ -86,7 +86,10 @@ pub(super) fn read(
             findings
                 .error(
                     key.place,
-                    format!("`{}` is for {meant_for}, but this radiator heats {heated}", fields.at(other)),
+                    format!(
+                        "`{}` is for {meant_for}, but this radiator heats {heated}",
+                        fields.path_of(other)
+                    ),
                 )
                 .help("leave it out, or correct `heats:`");
         }
@@ -102,7 +105,7 @@ fn read_room_keys(
     findings: &mut Findings,
 ) {
     heating.band_k =
-        fields.take("band").and_then(|n| number(n, &fields.at("band"), "in K", 0.0..=3.0, findings));
+        fields.take("band").and_then(|n| number(n, &fields.path_of("band"), "in K", 0.0..=3.0, findings));
     heating.away_c = beside_target(fields, "away", ROOM_C, target, findings);
 }
 
@@ -116,8 +119,8 @@ fn read_tank_keys(
     heating.surplus_c = beside_target(fields, "surplus", WATER_C, target, findings);
     let interval = fields.take("disinfect");
     let interval_ms =
-        interval.and_then(|n| duration(n, &fields.at("disinfect"), HOUR_MS..=744 * HOUR_MS, findings));
-    heating.disinfect_every_s = interval_ms.map(|ms| ms / 1000);
+        interval.and_then(|n| duration(n, &fields.path_of("disinfect"), HOUR_MS..=744 * HOUR_MS, findings));
+    heating.disinfect_interval_s = interval_ms.map(|ms| ms / 1000);
 }
 
 /// Reads a temperature that must be on one side of the target: `surplus` is not below it, and any other is not above.
@@ -129,7 +132,7 @@ fn beside_target(
     findings: &mut Findings,
 ) -> Option<f64> {
     let node = fields.take(key)?;
-    let at = fields.at(key);
+    let at = fields.path_of(key);
     let given_c = temperature(node, &at, range, findings)?;
 
     if given_c > HELD_MAX_C {
@@ -166,7 +169,7 @@ fn schedule(
         if when.is_none() {
             findings.error(key.place, format!("`{path}`: `{}` is not a time span", key.text)).help(SPAN_HELP);
         }
-        let target_c = target(node, &fields.at(&key.text), findings);
+        let target_c = target(node, &fields.path_of(&key.text), findings);
         let Some((days, (from_minute, until_minute))) = when else { continue };
         let Some(target_c) = target_c else { continue };
 

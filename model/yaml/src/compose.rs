@@ -1,7 +1,7 @@
 //! What happens with each field of a Compose service: it is read, ignored with a warning, or refused.
 
 use super::diagnostics::Findings;
-use super::fields::{Fields, join, text, unknown};
+use super::fields::{Fields, join_path, report_unknown_key, text};
 use super::yaml_tree::{Key, Node, Value};
 
 /// The advice that most refusals end with.
@@ -238,9 +238,9 @@ fn report_unread_key(
     } else if let Some((_, instead)) = refused.iter().find(|(k, _)| *k == name) {
         let help =
             if NOT_IN_APPS.contains(&name) { instead.to_string() } else { format!("{instead}; or {AS_APP}") };
-        findings.error(key.place, format!("`{}` is refused", join(path, name))).help(help);
+        findings.error(key.place, format!("`{}` is refused", join_path(path, name))).help(help);
     } else {
-        unknown(key, path, known, findings);
+        report_unknown_key(key, path, known, findings);
     }
 }
 

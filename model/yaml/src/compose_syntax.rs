@@ -1,7 +1,9 @@
 //! The short and long forms of Compose's ports, mounts and variables. Services and apps both read them here, and then
 //! apply their own rules.
 
-use crate::app::values::{close, is_udp, needed_word, parsed, placed_word, port_range, word, yes_or_no};
+use crate::app::values::{
+    is_udp, optional_flag, parsed, placed_string, port_range, reject_unknown_keys, required_string, string,
+};
 use crate::diagnostics::{Findings, Place};
 use crate::fields::{Fields, items, text};
 use crate::yaml_tree::{Key, Node, Value};
@@ -56,11 +58,11 @@ pub(super) fn port_line(
 
     let mut fields = Fields::of(item, item.place, path, findings)?;
     take_own(&mut fields, findings);
-    let target = needed_word(&mut fields, "target", findings);
-    let ip = word(&mut fields, "host_ip", findings).unwrap_or_default();
-    let published = word(&mut fields, "published", findings).unwrap_or_default();
-    let protocol = word(&mut fields, "protocol", findings).unwrap_or_default();
-    close(fields, known, findings);
+    let target = required_string(&mut fields, "target", findings);
+    let ip = string(&mut fields, "host_ip", findings).unwrap_or_default();
+    let published = string(&mut fields, "published", findings).unwrap_or_default();
+    let protocol = string(&mut fields, "protocol", findings).unwrap_or_default();
+    reject_unknown_keys(fields, known, findings);
 
     let (target, _) = target?;
     let target = target.strip_suffix(&format!("/{protocol}")).unwrap_or(&target);
@@ -94,9 +96,9 @@ impl<'n> WrittenMount<'n> {
     ) -> Option<Self> {
         let Value::Text(given) = &item.value else {
             let mut fields = Fields::of(item, item.place, path, findings)?;
-            let source = word(&mut fields, "source", findings).unwrap_or_default();
-            let kind = word(&mut fields, "type", findings).unwrap_or_else(|| kind_of(&source));
-            let (target, _) = needed_word(&mut fields, "target", findings)?;
+            let source = string(&mut fields, "source", findings).unwrap_or_default();
+            let kind = string(&mut fields, "type", findings).unwrap_or_else(|| kind_of(&source));
+            let (target, _) = required_string(&mut fields, "target", findings)?;
             return Some(Self { kind, source, target, options: Vec::new(), fields });
         };
 
@@ -139,12 +141,12 @@ pub(super) fn has_drive(path: &str) -> bool {
 
 /// Takes `subpath:` from the `volume:` of a mount. With `may_go_up` it may have a `..` that stays in the volume.
 pub(super) fn subpath(volume: &mut Fields<'_>, may_go_up: bool, findings: &mut Findings) -> Option<String> {
-    let (given, place) = placed_word(volume, "subpath", findings)?;
+    let (given, place) = placed_string(volume, "subpath", findings)?;
     let below = clean(&given);
     let checked = if may_go_up { &below } else { &given };
     if checked.starts_with('/') || checked.split('/').any(|part| part == "..") {
         findings
-            .error(place, format!("`{}`: `{given}` is not a folder in the volume", volume.at("subpath")))
+            .error(place, format!("`{}`: `{given}` is not a folder in the volume", volume.path_of("subpath")))
             .help("write its path from the volume's root, as in `uploads/photos`");
         return None;
     }
@@ -195,10 +197,10 @@ impl WrittenEnvFile {
         }
 
         let mut fields = Fields::of(item, item.place, path, findings)?;
-        let written = needed_word(&mut fields, "path", findings);
-        let is_required = yes_or_no(&mut fields, "required", findings).unwrap_or(true);
+        let written = required_string(&mut fields, "path", findings);
+        let is_required = optional_flag(&mut fields, "required", findings).unwrap_or(true);
         let raw = parsed(&mut fields, "format", "`raw`", |given| (given == "raw").then_some(()), findings);
-        close(fields, known, findings);
+        reject_unknown_keys(fields, known, findings);
         written.map(|(file, place)| Self { file, place, is_required, is_raw: raw.is_some() })
     }
 }

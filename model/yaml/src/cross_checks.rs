@@ -110,8 +110,7 @@ fn check_volumes(drafts: &Drafts<'_>, findings: &mut Findings) {
 }
 
 /// Refuses TCP ports that are published twice.
-#[deprecated = "ports=>check_ports"]
-pub(super) fn ports(services: &BTreeMap<ServiceName, Draft>, findings: &mut Findings) {
+pub(super) fn check_ports(services: &BTreeMap<ServiceName, Draft>, findings: &mut Findings) {
     let mut all: Vec<(u16, Place, &ServiceName)> = services
         .iter()
         .flat_map(|(service, d)| d.ports.iter().map(move |(port, place)| (port.published, *place, service)))

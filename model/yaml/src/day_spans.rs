@@ -23,12 +23,12 @@ pub(super) fn read(
                 .error(key.place, format!("`{path}`: `{}` is not a time span", key.text))
                 .help(format!("write it as in `\"22:00-06:00\": {example}`; it may pass midnight"));
         }
-        let value = read_value(node, &fields.at(&key.text), findings);
+        let value = read_value(node, &fields.path_of(&key.text), findings);
         let Some((from, to)) = span else { continue };
         let Some(value) = value else { continue };
 
         let span = Window { from, to };
-        let overlapping = spans.iter().find(|(other, ..)| other.holds(from) || span.holds(other.from));
+        let overlapping = spans.iter().find(|(other, ..)| other.contains(from) || span.contains(other.from));
         if let Some(&(other, other_value, place)) = overlapping {
             findings
                 .error(key.place, format!("`{path}`: {} overlaps {}", span_text(span), span_text(other)))

@@ -19,10 +19,10 @@ use thermidor_model::spec::{
     exact_size_text,
 };
 
-use mounts::{handed_on, hidden_files, mounts};
+use mounts::{compare_mounts, handover_consequence, hidden_files};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use thermidor_model::backup::{BackupSpec, RETRY_DEFAULT_MS};
+use thermidor_model::backup::{BackupSpec, RETRY_DELAY_DEFAULT_MS};
 use thermidor_model::gateway::GatewaySpec;
 use thermidor_model::spec::units::{duration_text, size_text, span_text};
 use thermidor_model::{RadiatorName, ServiceName, State};
@@ -33,29 +33,29 @@ pub fn difference(old: Option<&HomeSpec>, new: &HomeSpec, state: &State) -> Diff
     compare_name(new, state, &mut out);
     compare_address(old, new, state, &mut out);
     compare_router(old, new, &mut out);
-    heating::of_time_zone(old, new, &mut out);
-    heating::of_home(old, new, state, &mut out);
+    heating::compare_time_zone(old, new, &mut out);
+    heating::compare_home(old, new, state, &mut out);
     compare_radiators(old, new, state, &mut out);
     compare_placement(old, new, &mut out);
     compare_services(old, new, state, &mut out);
-    apps::of_home(old, new, state, &mut out);
-    sharing::of_home(old, new, state, &mut out);
+    apps::compare_apps(old, new, state, &mut out);
+    sharing::compare_groups(old, new, state, &mut out);
     compare_sites(old, new, &mut out);
-    volumes::of_home(old, new, state, &mut out);
+    volumes::compare_volumes(old, new, state, &mut out);
     compare_notify(old, new, &mut out);
     compare_gateway(old, new, state, &mut out);
     compare_registries(old, new, &mut out);
     compare_page(old.and_then(|old| old.page.as_ref()), new.page.as_ref(), &mut out);
 
-    backups::of_home(old, new, &mut out);
+    backups::compare_backups(old, new, &mut out);
     let up = |spec: &HomeSpec| value_text::upload_limits(&spec.backup_up);
-    out.field("backup.up".into(), old.map(up).unwrap_or_default(), up(new), "");
+    out.compare_field("backup.up".into(), old.map(up).unwrap_or_default(), up(new), "");
     compare_backup_places(old, new, &mut out);
     compare_tie_breaker(old, new, state, &mut out);
     list_cleared_overrides(new, state, &mut out);
 
     out.refusals.extend(new.places_refusal(state).map(|refusal| refusal.to_string()));
-    out.refusals.extend(mail_refusals::of_home(new, state));
+    out.refusals.extend(mail_refusals::check_home(new, state));
     out.refusals.extend(state.reused_mail_accounts(new).iter().map(ToString::to_string));
     out.refusals.extend(hidden_files(old, new, state));
     out.refuse(state.interrupted_restores(new));
@@ -70,7 +70,7 @@ fn compare_name(new: &HomeSpec, state: &State, out: &mut Difference) {
     {
         match state.name_refusal(new) {
             Some(refusal) => out.refuse([refusal]),
-            None => out.field(
+            None => out.compare_field(
                 "home".into(),
                 home.to_string(),
                 new.home.to_string(),
@@ -86,7 +86,7 @@ fn compare_address(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &
     };
     let consequence =
         foreign_network(new, state).unwrap_or_else(|| "clients must use the new address".into());
-    out.field("address".into(), address(old), address(Some(new)), &consequence);
+    out.compare_field("address".into(), address(old), address(Some(new)), &consequence);
     out.refusals.extend(taken_address(new, state));
 }
 
@@ -97,7 +97,7 @@ fn compare_router(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) 
     } else {
         "the forwards that the home has made are removed"
     };
-    out.field("router".into(), old.map(router).unwrap_or_default(), router(new), consequence);
+    out.compare_field("router".into(), old.map(router).unwrap_or_default(), router(new), consequence);
 }
 
 /// Compares `stores:`, which only the texts have. A change is never a removal, for which a script would need `--yes`.
@@ -107,7 +107,7 @@ pub fn compare_stores(old_text: &str, new_text: &str, out: &mut Difference) {
         Some(all) if all.is_empty() => "none".to_owned(),
         Some(all) => all.join(", "),
     };
-    out.field("stores".into(), stores(old_text), stores(new_text), "");
+    out.compare_field("stores".into(), stores(old_text), stores(new_text), "");
 }
 
 /// Returns a refusal if the floating address is a member's own address, which that member would lose with every move.
@@ -153,7 +153,7 @@ fn compare_radiators(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out:
                 let consequence =
                     if joined { "" } else { "expected: it has not joined yet, see `thermidor invite`" };
                 out.add(format!("radiators.{name}"), radiator_text(radiator), consequence);
-                heating::of_radiator(name, &Default::default(), &radiator.heating, out);
+                heating::compare_radiator(name, &Default::default(), &radiator.heating, out);
             }
             Some(was) => {
                 let what = |key: &str| format!("radiators.{name}.{key}");
@@ -166,9 +166,9 @@ fn compare_radiators(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out:
                     ]
                 };
                 for ((key, from), (_, to)) in fields(was).into_iter().zip(fields(radiator)) {
-                    out.field(what(key), from, to, "");
+                    out.compare_field(what(key), from, to, "");
                 }
-                heating::of_radiator(name, &was.heating, &radiator.heating, out);
+                heating::compare_radiator(name, &was.heating, &radiator.heating, out);
             }
         }
     }
@@ -176,7 +176,7 @@ fn compare_radiators(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out:
     let removed = before.iter().filter(|(name, _)| is_listed(old, name) && !is_listed(Some(new), name));
     for (name, radiator) in removed {
         let consequence = if state.node(name).is_some() {
-            heating::of_removed_member(old, radiator)
+            heating::removed_member_consequence(old, radiator)
         } else {
             "no longer expected"
         };
@@ -210,11 +210,21 @@ fn compare_placement(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Differenc
     let was = old.map(|o| o.placement).unwrap_or_default();
     let now = new.placement;
     let watts = |w: f64| format!("{w} W");
-    out.field("placement.move_gain_w".into(), watts(was.move_gain_w), watts(now.move_gain_w), "");
+    out.compare_field("placement.move_gain_w".into(), watts(was.move_gain_w), watts(now.move_gain_w), "");
     let stay = |s: u64| thermidor_model::spec::units::duration_text(s * 1000);
-    out.field("placement.minimum_stay".into(), stay(was.minimum_stay_s), stay(now.minimum_stay_s), "");
+    out.compare_field(
+        "placement.minimum_stay".into(),
+        stay(was.minimum_stay_s),
+        stay(now.minimum_stay_s),
+        "",
+    );
     let moves = |m: u32| m.to_string();
-    out.field("placement.moves_per_day".into(), moves(was.moves_per_day), moves(now.moves_per_day), "");
+    out.compare_field(
+        "placement.moves_per_day".into(),
+        moves(was.moves_per_day),
+        moves(now.moves_per_day),
+        "",
+    );
 }
 
 fn compare_services(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
@@ -236,7 +246,7 @@ fn compare_services(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: 
             }
             Some(was) => {
                 compare_service(name, was, service, out);
-                mounts(name, was, service, new, state, out);
+                compare_mounts(name, was, service, new, state, out);
             }
         }
     }
@@ -245,10 +255,10 @@ fn compare_services(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: 
     for (name, service) in before.iter().filter(|(name, was)| was.app.is_none() && is_gone(name)) {
         let consequence = match renamed.get(name) {
             Some(heir) => {
-                let backups = backups::of_renamed(name, service, heir, new, state);
+                let backups = backups::renamed_consequence(name, service, heir, new, state);
                 renamed_text(name, heir, is_mail(&new.services[heir]), state) + &backups
             }
-            None => removed_text(name, service, state) + &handed_on(name, service, new, state),
+            None => removed_text(name, service, state) + &handover_consequence(name, service, new, state),
         };
         out.remove(format!("services.{name}"), source_text(service), consequence);
     }
@@ -316,23 +326,23 @@ const RESTARTS: &str = "the service restarts";
 fn compare_lan(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out: &mut Difference) {
     let text = |service: &ServiceSpec| service.lan.map_or_else(String::new, |lan| lan.to_string());
     let consequence = if was.reaches_lan() == now.reaches_lan() { "" } else { RESTARTS };
-    out.field(format!("services.{name}.lan"), text(was), text(now), consequence);
+    out.compare_field(format!("services.{name}.lan"), text(was), text(now), consequence);
 }
 
 fn compare_service(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out: &mut Difference) {
     let what = |key: &str| format!("services.{name}.{key}");
     let optional = |text: &Option<String>| text.clone().unwrap_or_default();
-    out.field(what("image"), optional(&was.image), optional(&now.image), RESTARTS);
-    settings::settings(name, was.recipe.as_ref(), now.recipe.as_ref(), out);
+    out.compare_field(what("image"), optional(&was.image), optional(&now.image), RESTARTS);
+    settings::compare_settings(name, was.recipe.as_ref(), now.recipe.as_ref(), out);
     let build = |s: &ServiceSpec| optional_text(&s.build, value_text::build);
-    out.field(what("build"), build(was), build(now), RESTARTS);
+    out.compare_field(what("build"), build(was), build(now), RESTARTS);
     let variables = format!("services.{name}.environment");
-    apps::by_name(&variables, &was.environment, &now.environment, |_| RESTARTS, out);
+    apps::compare_by_name(&variables, &was.environment, &now.environment, |_| RESTARTS, out);
 
     let restarting_keys = |s: &ServiceSpec| {
         [
-            ("command", optional_text(&s.command, |words| value_text::line(words))),
-            ("entrypoint", optional_text(&s.entrypoint, |words| value_text::line(words))),
+            ("command", optional_text(&s.command, |words| value_text::command_line(words))),
+            ("entrypoint", optional_text(&s.entrypoint, |words| value_text::command_line(words))),
             ("healthcheck", optional_text(&s.healthcheck, value_text::health)),
             ("user", optional(&s.user)),
             ("working_dir", optional(&s.working_dir)),
@@ -342,7 +352,7 @@ fn compare_service(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out
         ]
     };
     for ((key, from), (_, to)) in restarting_keys(was).into_iter().zip(restarting_keys(now)) {
-        out.field(what(key), from, to, RESTARTS);
+        out.compare_field(what(key), from, to, RESTARTS);
     }
 
     compare_lan(name, was, now, out);
@@ -356,8 +366,8 @@ fn compare_service(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out
     compare_sets(what("ports"), &own_ports(was), &own_ports(now), port_text, "", out);
 
     let grace = |s: &ServiceSpec| format!("{}s", s.stop_grace_s);
-    out.field(what("stop_grace_period"), grace(was), grace(now), "");
-    out.field(what("restart"), was.restart.to_string(), now.restart.to_string(), "");
+    out.compare_field(what("stop_grace_period"), grace(was), grace(now), "");
+    out.compare_field(what("restart"), was.restart.to_string(), now.restart.to_string(), "");
     compare_common_keys(&format!("services.{name}"), was, now, out);
 }
 
@@ -366,19 +376,24 @@ fn compare_common_keys(path: &str, was: &ServiceSpec, now: &ServiceSpec, out: &m
     let what = |key: &str| format!("{path}.{key}");
     let audience =
         if now.internet { "its ports answer all IPv6 clients" } else { "over IPv6 only the LAN reaches it" };
-    out.field(what("internet"), was.internet.to_string(), now.internet.to_string(), audience);
+    out.compare_field(what("internet"), was.internet.to_string(), now.internet.to_string(), audience);
     let held = |service: &ServiceSpec| optional_text(&service.hold_replies, bool::to_string);
     let risk =
         if now.hold_replies == Some(false) { "a power cut may lose what it has confirmed" } else { "" };
-    out.field(what("hold_replies"), held(was), held(now), risk);
-    out.field(what("disposable"), was.disposable.join(", "), now.disposable.join(", "), "");
-    out.field(what("heat"), value_text::heat(was.heat).into(), value_text::heat(now.heat).into(), "");
-    out.field(what("place"), value_text::place(&was.place), value_text::place(&now.place), "it may move");
+    out.compare_field(what("hold_replies"), held(was), held(now), risk);
+    out.compare_field(what("disposable"), was.disposable.join(", "), now.disposable.join(", "), "");
+    out.compare_field(what("heat"), value_text::heat(was.heat).into(), value_text::heat(now.heat).into(), "");
+    out.compare_field(
+        what("place"),
+        value_text::place(&was.place),
+        value_text::place(&now.place),
+        "it may move",
+    );
 }
 
 /// Describes a backup, as in `every 1h to alice, 22:00-06:00, a test restore every 7 days, again after 10m`.
 fn backup_text(backup: &BackupSpec) -> String {
-    let mut text = format!("every {}", duration_text(backup.every_ms));
+    let mut text = format!("every {}", duration_text(backup.interval_ms));
     let beside = if backup.to.is_empty() { " spread over" } else { ", spread over" };
     for (preposition, friends) in [(" to", &backup.to), (beside, &backup.spread)] {
         if !friends.is_empty() {
@@ -390,15 +405,16 @@ fn backup_text(backup: &BackupSpec) -> String {
     for window in &backup.windows {
         text.push_str(&format!(", {}", span_text(*window)));
     }
-    if backup.drill_ms > 0 {
+    if backup.test_restore_interval_ms > 0 {
         const DAY_MS: u64 = 86_400_000;
-        let interval = match (backup.drill_ms / DAY_MS, backup.drill_ms % DAY_MS) {
-            (days @ 2.., 0) => format!("{days} days"),
-            _ => duration_text(backup.drill_ms),
-        };
+        let interval =
+            match (backup.test_restore_interval_ms / DAY_MS, backup.test_restore_interval_ms % DAY_MS) {
+                (days @ 2.., 0) => format!("{days} days"),
+                _ => duration_text(backup.test_restore_interval_ms),
+            };
         text.push_str(&format!(", a test restore every {interval}"));
     }
-    if backup.retry_ms != RETRY_DEFAULT_MS {
+    if backup.retry_ms != RETRY_DELAY_DEFAULT_MS {
         text.push_str(&format!(", again after {}", duration_text(backup.retry_ms)));
     }
     if !backup.exclude.is_empty() {
@@ -453,12 +469,12 @@ fn compare_notify(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) 
     if from == to && old.and_then(|o| o.notify.as_ref()) != new.notify.as_ref() {
         out.push(Kind::Changed, "notify", "", "", "a login, a URL or the sender");
     } else {
-        out.field("notify".into(), from, to, "");
+        out.compare_field("notify".into(), from, to, "");
     }
 
     let silenced =
-        |spec: &HomeSpec| spec.silence.iter().map(|silence| silence.word()).collect::<Vec<_>>().join(", ");
-    out.field("silence".into(), old.map(silenced).unwrap_or_default(), silenced(new), "");
+        |spec: &HomeSpec| spec.silence.iter().map(|silence| silence.as_str()).collect::<Vec<_>>().join(", ");
+    out.compare_field("silence".into(), old.map(silenced).unwrap_or_default(), silenced(new), "");
 }
 
 /// Lists the targets that were set by command, and that `apply` clears.
@@ -483,7 +499,7 @@ fn compare_backup_places(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Diffe
         } else {
             "the backups there stay, but the home no longer uses them, and no later recovery kit opens them"
         };
-        out.field(format!("backup_places.{name}"), text(old), text(Some(new)), consequence);
+        out.compare_field(format!("backup_places.{name}"), text(old), text(Some(new)), consequence);
     }
 }
 
@@ -493,7 +509,7 @@ fn compare_tie_breaker(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, ou
         Some(_) => "a home of two radiators survives the loss of either",
         None => "a home of two radiators stops when the one that votes is lost",
     };
-    out.field("tie_breaker".into(), old.map(name).unwrap_or_default(), name(new), consequence);
+    out.compare_field("tie_breaker".into(), old.map(name).unwrap_or_default(), name(new), consequence);
     out.refuse(new.tie_breaker_refusal(state));
 }
 
@@ -520,7 +536,7 @@ fn compare_gateway(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &
     };
     let via =
         |gateway: Option<&GatewaySpec>| gateway.map(|gateway| gateway.via.to_string()).unwrap_or_default();
-    out.field("gateway".into(), via(was), via(now), consequence);
+    out.compare_field("gateway".into(), via(was), via(now), consequence);
 
     let ports = |gateway: Option<&GatewaySpec>| -> Vec<_> {
         gateway.and_then(|gateway| gateway.ports.clone()).into_iter().flatten().collect()
@@ -530,7 +546,7 @@ fn compare_gateway(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &
     let sends = |gateway: Option<&GatewaySpec>| {
         optional_text(&gateway.and_then(|gateway| gateway.sends), ToString::to_string)
     };
-    out.field("gateway.sends".into(), sends(was), sends(now), "");
+    out.compare_field("gateway.sends".into(), sends(was), sends(now), "");
 }
 
 fn compare_page(old: Option<&PageSpec>, new: Option<&PageSpec>, out: &mut Difference) {
@@ -541,18 +557,18 @@ fn compare_page(old: Option<&PageSpec>, new: Option<&PageSpec>, out: &mut Differ
     };
     let consequence =
         if new.is_none() { "it is open on port 7472 if `thermidor page` was ever run" } else { "" };
-    out.field("page".into(), state(old), state(new), consequence);
+    out.compare_field("page".into(), state(old), state(new), consequence);
 
     let old = old.cloned().unwrap_or_default();
     let new = new.cloned().unwrap_or_default();
     let names = |page: &PageSpec| -> Vec<_> { page.names.iter().cloned().collect() };
     compare_sets("page.names".into(), &names(&old), &names(&new), String::clone, "", out);
     let range = |page: &PageSpec| format!("{} to {} °C", page.family_range_c.0, page.family_range_c.1);
-    out.field("page.family_range".into(), range(&old), range(&new), "");
+    out.compare_field("page.family_range".into(), range(&old), range(&new), "");
 
     for name in BTreeSet::from_iter(old.titles.keys().chain(new.titles.keys())) {
         let title = |page: &PageSpec| page.titles.get(name).cloned().unwrap_or_default();
-        out.field(format!("page.titles.{name}"), title(&old), title(&new), "");
+        out.compare_field(format!("page.titles.{name}"), title(&old), title(&new), "");
     }
 }
 
@@ -564,7 +580,7 @@ fn compare_registries(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Differen
             Some(login) => format!("user {}, password secret:{}", login.user, login.password.0),
             None => String::new(),
         };
-        out.field(format!("registries.{host}"), text(old), text(Some(new)), "");
+        out.compare_field(format!("registries.{host}"), text(old), text(Some(new)), "");
     }
 }
 
@@ -575,7 +591,7 @@ fn compare_sites(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
         let from = was.get(key).cloned().unwrap_or_default();
         let to = now.get(key).cloned().unwrap_or_default();
         let consequence = if from.is_empty() { "`thermidor web` shows what it needs" } else { "" };
-        out.field(key.0.clone(), from, to, consequence);
+        out.compare_field(key.0.clone(), from, to, consequence);
     }
 }
 

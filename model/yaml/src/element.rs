@@ -16,8 +16,8 @@ const TIMER_KEYWORDS: [&str; 5] = ["timer", "toggle_after", "on_time", "pulsetim
 pub(super) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<ElementSpec> {
     let mut fields = Fields::of(node, key.place, path, findings)?;
 
-    let power = fields.need("power", "1000", findings);
-    let power_path = fields.at("power");
+    let power = fields.require("power", "1000", findings);
+    let power_path = fields.path_of("power");
     let power_w = power.and_then(|n| number(n, &power_path, "in watts", 1.0..=POWER_MAX_W, findings));
     if let Some((power, watts)) = power.zip(power_w)
         && watts * 1e3 <= POWER_MAX_W
@@ -88,9 +88,9 @@ fn read_switch(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> O
 
 fn mqtt_switch(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<SwitchSpec> {
     let mut fields = Fields::of_or_short(node, key.place, path, findings)?;
-    let topic = fields.read_needed("topic", "cmnd/plug/POWER", topic, findings);
+    let topic = fields.read_required("topic", "cmnd/plug/POWER", topic, findings);
     let payloads = [("on", "ON"), ("off", "OFF")].map(|(key, default)| match fields.take(key) {
-        Some(node) => payload(node, &fields.at(key), findings),
+        Some(node) => payload(node, &fields.path_of(key), findings),
         None => Some(default.to_string()),
     });
     fields.finish(&["topic", "on", "off"], findings);
@@ -102,11 +102,11 @@ fn mqtt_switch(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> O
 fn http_switch(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<SwitchSpec> {
     let mut fields = Fields::of(node, key.place, path, findings)?;
     let urls = ["on", "off"].map(|key| {
-        let url = fields.need(key, &format!("\"http://plug.lan/relay/0?turn={key}\""), findings)?;
-        http_url(url, &fields.at(key), findings)
+        let url = fields.require(key, &format!("\"http://plug.lan/relay/0?turn={key}\""), findings)?;
+        http_url(url, &fields.path_of(key), findings)
     });
     let body = fields.read("body", json, findings);
-    let token = fields.take("token").and_then(|n| password(n, &fields.at("token"), "plug", findings));
+    let token = fields.take("token").and_then(|n| password(n, &fields.path_of("token"), "plug", findings));
     fields.finish(&["on", "off", "body", "token"], findings);
 
     let (on, off) = require_different(urls, key.place, path, findings)?;
@@ -116,8 +116,8 @@ fn http_switch(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> O
 fn command_switch(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<SwitchSpec> {
     let mut fields = Fields::of(node, key.place, path, findings)?;
     let commands = ["on", "off"].map(|key| {
-        let command = fields.need(key, &format!("[/usr/local/bin/heater, {key}]"), findings)?;
-        program(command, &fields.at(key), findings)
+        let command = fields.require(key, &format!("[/usr/local/bin/heater, {key}]"), findings)?;
+        program(command, &fields.path_of(key), findings)
     });
     fields.finish(&["on", "off"], findings);
 

@@ -4,7 +4,7 @@
 use super::diff::{Change, Difference, Kind};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::spec::masks::has_login;
-use thermidor_model::spec::used_variables::{MISSING_FILE, OF_HOME, names_a_secret};
+use thermidor_model::spec::used_variables::{HOME_OWNER, MISSING_FILE_PREFIX, names_a_secret};
 use thermidor_model::spec::{HomeSpec, ServiceSpec, UsedVariable, UsedVariables};
 
 const RECOVERY_HINT: &str = "`thermidor home-yaml --to FOLDER` writes out the files that were applied last";
@@ -42,7 +42,7 @@ impl FormerDeclaration<'_> {
         let mut warnings = Vec::new();
         for (owner, variables) in now {
             let (prefix, owner_label) = match owner.as_str() {
-                OF_HOME => (String::new(), "home.yaml"),
+                HOME_OWNER => (String::new(), "home.yaml"),
                 app => (format!("apps.{app}."), app),
             };
             if !out.changes.iter().any(|change| change.what.starts_with(&prefix)) {
@@ -52,7 +52,7 @@ impl FormerDeclaration<'_> {
             let before = self.variables.map(|all| all.get(owner));
             let has_lost_text = before.is_none() && self.has_lost_text(owner, new);
             for (name, used) in variables {
-                if let Some(file) = name.strip_prefix(MISSING_FILE) {
+                if let Some(file) = name.strip_prefix(MISSING_FILE_PREFIX) {
                     let was_missing = before.flatten().is_some_and(|before| before.contains_key(name));
                     let lost = self.lost_password(owner, new);
                     if let Some(lost) = lost
@@ -125,7 +125,7 @@ impl FormerDeclaration<'_> {
             now.len() < was.len() && now.chars().all(|c| rest.any(|other| other == c))
         };
 
-        self.services_in_both(new).filter(|(name, _)| owner == OF_HOME || owner == *name).any(
+        self.services_in_both(new).filter(|(name, _)| owner == HOME_OWNER || owner == *name).any(
             |(_, [was, now])| {
                 let now = now.values();
                 was.values()
@@ -139,7 +139,7 @@ impl FormerDeclaration<'_> {
     /// `owner`, or to an entry of `services:` if the owner is home.yaml.
     fn lost_password(&self, owner: &str, new: &HomeSpec) -> Option<String> {
         let is_owned =
-            |name: &str, now: &ServiceSpec| owner == if now.app.is_some() { name } else { OF_HOME };
+            |name: &str, now: &ServiceSpec| owner == if now.app.is_some() { name } else { HOME_OWNER };
         self.services_in_both(new).filter(|(name, [_, now])| is_owned(name, now)).find_map(
             |(_, [was, now])| {
                 let of_parts =
@@ -170,7 +170,7 @@ impl FormerDeclaration<'_> {
         let mut warnings = Vec::new();
         let no_variables = BTreeMap::new();
         for (name, [was, now]) in self.services_in_both(new) {
-            let owner = if now.app.is_some() { name } else { OF_HOME };
+            let owner = if now.app.is_some() { name } else { HOME_OWNER };
             let before = self.variables.map(|all| all.get(owner).unwrap_or(&no_variables));
             let used = used.get(owner).unwrap_or(&no_variables);
             let is_new = |variable: &str| before.is_some_and(|before| !before.contains_key(variable));
@@ -221,11 +221,11 @@ fn refuse_unset_passwords(
                 before.get(owner).is_none_or(|before| !before.contains_key(name))
             }
             Some(FormerDeclaration { spec, variables: None }) => {
-                owner != OF_HOME && !spec.services.contains_key(owner.as_str())
+                owner != HOME_OWNER && !spec.services.contains_key(owner.as_str())
             }
         };
         let (owner_label, file) = match owner.as_str() {
-            OF_HOME => ("home.yaml", "the .env beside home.yaml"),
+            HOME_OWNER => ("home.yaml", "the .env beside home.yaml"),
             app => (app, "the .env beside its Compose file"),
         };
 

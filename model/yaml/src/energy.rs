@@ -61,7 +61,7 @@ fn price(node: &Node, findings: &mut Findings) -> Option<PriceSpec> {
         .iter()
         .any(|(key, _)| key.text == "usual" || key.text.starts_with(|c: char| c.is_ascii_digit()));
     if is_by_hours {
-        let usual = fields.read_needed("usual", "0.25", euros, findings);
+        let usual = fields.read_required("usual", "0.25", euros, findings);
         let hours = day_spans::read(fields, "0.18", "euros", findings, euros);
         return Some(PriceSpec::Fixed { usual: usual?, hours });
     }

@@ -21,7 +21,7 @@ pub(super) fn read(
 
     let mut merged = BTreeMap::new();
     if let Some(node) = files {
-        read_env_files(node, &fields.at("env_file"), inputs, &declared, &mut merged, findings);
+        read_env_files(node, &fields.path_of("env_file"), inputs, &declared, &mut merged, findings);
     }
     merged.extend(declared);
     merged
@@ -34,7 +34,7 @@ fn read_environment(
 ) -> BTreeMap<String, EnvValue> {
     let mut merged = BTreeMap::new();
     let Some(node) = fields.take("environment") else { return merged };
-    let path = fields.at("environment");
+    let path = fields.path_of("environment");
 
     let mut seen: BTreeMap<String, Place> = BTreeMap::new();
     for (Key { place, text: name }, given) in named_values(node, &path, findings) {
@@ -52,7 +52,7 @@ fn read_environment(
                 .help("write NAME: value, or \"NAME=value\" in a list");
         } else if matches!(given.value, Value::Null) {
             // As in Compose, a name without a value passes the variable on if it is set.
-            findings.variables.note_passed_on(&name, inputs.env);
+            findings.variables.record_passed_on(&name, inputs.env);
             match inputs.env.get(&name) {
                 Some(value) => {
                     merged.insert(name, EnvValue::Plain(value.clone()));
@@ -129,7 +129,7 @@ fn read_env_files(
                 continue;
             }
             Err(error) => {
-                findings.variables.note_missing_file(file);
+                findings.variables.record_missing_file(file);
                 findings.notice(place, format!("{file} is left out: {error}"));
                 continue;
             }

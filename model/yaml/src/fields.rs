@@ -8,8 +8,13 @@ use thermidor_model::spec::units::{duration_ms, duration_text, size_text};
 use thermidor_model::spec::{nearest, size_bytes};
 
 /// Reports a value that is not one of the allowed ones.
-#[deprecated = "choice=>report_invalid_choice"]
-pub(super) fn choice(node: &Node, path: &str, given: &str, allowed: &[&str], findings: &mut Findings) {
+pub(super) fn report_invalid_choice(
+    node: &Node,
+    path: &str,
+    given: &str,
+    allowed: &[&str],
+    findings: &mut Findings,
+) {
     let problem =
         findings.error(node.place, format!("`{path}` must be {}, not `{given}`", allowed.join(" or ")));
     if let Some(near) = nearest(given, allowed.iter().copied()) {
@@ -30,7 +35,7 @@ pub(super) fn one_of<T: Clone>(
     }
 
     let allowed: Vec<_> = choices.iter().map(|(word, _)| *word).collect();
-    choice(node, path, given, &allowed, findings);
+    report_invalid_choice(node, path, given, &allowed, findings);
     None
 }
 
@@ -55,7 +60,7 @@ impl<'n> Fields<'n> {
                 let message = format!("`{path}` must be a mapping, not {}", other.kind());
                 // A list starts at its first item, so the key is the better position.
                 let at = if matches!(other, Value::List(_)) { place } else { node.place };
-                findings.error(at, message).help(format!("write `{}:` and its keys below", last(path)));
+                findings.error(at, message).help(format!("write `{}:` and its keys below", last_key(path)));
                 return None;
             }
         };
@@ -69,7 +74,7 @@ impl<'n> Fields<'n> {
                         _ => "keep one of them",
                     };
                     findings
-                        .error(key.place, format!("`{}` is given twice", join(path, &key.text)))
+                        .error(key.place, format!("`{}` is given twice", join_path(path, &key.text)))
                         .also(first.place, "first here")
                         .help(help);
                 }
@@ -105,7 +110,7 @@ impl<'n> Fields<'n> {
         reader: impl FnOnce(&'n Node, &str, &mut Findings) -> Option<T>,
         findings: &mut Findings,
     ) -> Option<T> {
-        reader(self.take(key)?, &self.at(key), findings)
+        reader(self.take(key)?, &self.path_of(key), findings)
     }
 
     /// Like [`Self::read`], for a value that must be within `range`.
@@ -116,12 +121,11 @@ impl<'n> Fields<'n> {
         range: RangeInclusive<T>,
         findings: &mut Findings,
     ) -> Option<T> {
-        reader(self.take(key)?, &self.at(key), range, findings)
+        reader(self.take(key)?, &self.path_of(key), range, findings)
     }
 
     /// Like [`Self::read`], for a required key. If the mapping is written in its short form, reads that value.
-    #[deprecated = "read_needed=>read_required"]
-    pub fn read_needed<T>(
+    pub fn read_required<T>(
         &mut self,
         key: &str,
         example: &str,
@@ -130,7 +134,7 @@ impl<'n> Fields<'n> {
     ) -> Option<T> {
         match self.short.take() {
             Some(node) => reader(node, &self.path, findings),
-            None => reader(self.need(key, example, findings)?, &self.at(key), findings),
+            None => reader(self.require(key, example, findings)?, &self.path_of(key), findings),
         }
     }
 
@@ -151,8 +155,7 @@ impl<'n> Fields<'n> {
     }
 
     /// Takes the value of a required key. If the key is missing, reports an error whose hint shows `example`.
-    #[deprecated = "need=>require"]
-    pub fn need(&mut self, key: &str, example: &str, findings: &mut Findings) -> Option<&'n Node> {
+    pub fn require(&mut self, key: &str, example: &str, findings: &mut Findings) -> Option<&'n Node> {
         let node = self.take(key);
         if node.is_none() {
             let owner =
@@ -166,12 +169,12 @@ impl<'n> Fields<'n> {
 
     /// Takes the items of the list at a key.
     pub fn take_items(&mut self, key: &str, findings: &mut Findings) -> &'n [Node] {
-        self.take(key).map(|node| items(node, &self.at(key), findings)).unwrap_or_default()
+        self.take(key).map(|node| items(node, &self.path_of(key), findings)).unwrap_or_default()
     }
 
     /// Takes the single values of the list at a key, each with its position.
     pub fn take_texts(&mut self, key: &str, findings: &mut Findings) -> Vec<(&'n str, Place)> {
-        let path = self.at(key);
+        let path = self.path_of(key);
         let list = self.take_items(key, findings);
         list.iter().filter_map(|item| Some((text(item, &path, findings)?, item.place))).collect()
     }
@@ -179,7 +182,7 @@ impl<'n> Fields<'n> {
     /// Takes the entries of the mapping at a key.
     pub fn take_entries(&mut self, key: &str, findings: &mut Findings) -> Vec<(&'n Key, &'n Node)> {
         let Some((given, node)) = self.take_entry(key) else { return Vec::new() };
-        match Self::of(node, given.place, &self.at(key), findings) {
+        match Self::of(node, given.place, &self.path_of(key), findings) {
             Some(inner) => inner.entries,
             None => Vec::new(),
         }
@@ -196,7 +199,7 @@ impl<'n> Fields<'n> {
     pub fn refuse(&mut self, keys: &[&str], instead: &str, findings: &mut Findings) {
         for name in keys {
             if let Some((key, _)) = self.take_entry(name) {
-                findings.error(key.place, format!("`{}` is refused", self.at(name))).help(instead);
+                findings.error(key.place, format!("`{}` is refused", self.path_of(name))).help(instead);
             }
         }
     }
@@ -206,22 +209,20 @@ impl<'n> Fields<'n> {
     }
 
     /// Returns the full path of a key of this mapping.
-    #[deprecated = "at=>path_of"]
-    pub fn at(&self, key: &str) -> String {
-        join(&self.path, key)
+    pub fn path_of(&self, key: &str) -> String {
+        join_path(&self.path, key)
     }
 
     /// Reports all keys that are left as unknown.
     pub fn finish(mut self, known: &[&str], findings: &mut Findings) {
         for (key, _) in self.take_all() {
-            unknown(key, &self.path, known, findings);
+            report_unknown_key(key, &self.path, known, findings);
         }
     }
 }
 
 /// Reports an unknown key, and suggests a known one.
-#[deprecated = "unknown=>report_unknown_key"]
-pub(super) fn unknown(key: &Key, path: &str, known: &[&str], findings: &mut Findings) {
+pub(super) fn report_unknown_key(key: &Key, path: &str, known: &[&str], findings: &mut Findings) {
     let within = if path.is_empty() { String::new() } else { format!(" in `{path}`") };
     let help = match nearest(&key.text, known.iter().copied()) {
         Some(near) => format!("did you mean `{near}`?"),
@@ -230,14 +231,12 @@ pub(super) fn unknown(key: &Key, path: &str, known: &[&str], findings: &mut Find
     findings.error(key.place, format!("unknown key `{}`{within}", key.text)).help(help);
 }
 
-#[deprecated = "join=>join_path"]
-pub(super) fn join(path: &str, key: &str) -> String {
+pub(super) fn join_path(path: &str, key: &str) -> String {
     if path.is_empty() { key.to_string() } else { format!("{path}.{key}") }
 }
 
 /// The last key of a path.
-#[deprecated = "last=>last_key"]
-pub(super) fn last(path: &str) -> &str {
+pub(super) fn last_key(path: &str) -> &str {
     path.rsplit('.').next().unwrap_or(path)
 }
 
@@ -271,7 +270,7 @@ pub(super) fn items<'n>(node: &'n Node, path: &str, findings: &mut Findings) -> 
         Value::Map(_) => {
             findings
                 .error(node.place, format!("`{path}` must be a list, not a mapping"))
-                .help(format!("write `{}: [ ... ]`, or one `- ` per line", last(path)));
+                .help(format!("write `{}: [ ... ]`, or one `- ` per line", last_key(path)));
             &[]
         }
     }
@@ -303,9 +302,9 @@ pub(super) fn number(
         let problem = findings.error(node.place, format!("`{path}` must be {expected}, not `{given}`"));
         let is_kilo = unit == "in watts" && given.trim().to_lowercase().ends_with("kw");
         match leading_number(given).map(|n| if is_kilo { (n * 1000.0).round() } else { n }) {
-            Some(n) if unit.is_empty() => problem.help(format!("write `{}: {n}`", last(path))),
-            Some(n) => problem.help(format!("the unit is always {unit}: write `{}: {n}`", last(path))),
-            None => problem.help(format!("write `{}: {}`", last(path), range.start())),
+            Some(n) if unit.is_empty() => problem.help(format!("write `{}: {n}`", last_key(path))),
+            Some(n) => problem.help(format!("the unit is always {unit}: write `{}: {n}`", last_key(path))),
+            None => problem.help(format!("write `{}: {}`", last_key(path), range.start())),
         };
         return None;
     };
@@ -318,8 +317,7 @@ pub(super) fn number(
 }
 
 /// Reads a whole number within a range.
-#[deprecated = "whole=>bounded_integer"]
-pub(super) fn whole<T>(
+pub(super) fn bounded_integer<T>(
     node: &Node,
     path: &str,
     range: RangeInclusive<T>,
@@ -443,8 +441,8 @@ pub(super) fn temperature(
                 findings.error(node.place, format!("`{path}` must be a temperature in °C, not `{given}`"));
             match leading_number(given) {
                 Some(n) if given.to_ascii_lowercase().ends_with('f') => problem.help(fahrenheit_hint(n)),
-                Some(n) => problem.help(format!("the unit is always °C: write `{}: {n}`", last(path))),
-                None => problem.help(format!("write `{}: 20`", last(path))),
+                Some(n) => problem.help(format!("the unit is always °C: write `{}: {n}`", last_key(path))),
+                None => problem.help(format!("write `{}: 20`", last_key(path))),
             };
             None
         }

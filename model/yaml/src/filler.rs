@@ -4,7 +4,7 @@ use super::diagnostics::{Findings, Place};
 use super::environment;
 use super::fields::{Fields, items, name, non_empty_text, one_of, text};
 use super::secret_reference::password;
-use super::service::{Draft, SpecInputs, absolute, argv};
+use super::service::{Draft, SpecInputs, absolute_path, argv};
 use super::yaml_tree::{Node, Value};
 use std::collections::BTreeMap;
 use thermidor_model::ServiceName;
@@ -108,7 +108,7 @@ fn worker(
 
     let command = fields.read("command", argv, findings);
     let environment = environment::read(&mut fields, inputs, findings);
-    let data = fields.read("data", absolute, findings);
+    let data = fields.read("data", absolute_path, findings);
     fields.finish(&WORKER_KEYS, findings);
 
     let image = non_empty_text(image?, "filler.image", findings)?.to_owned();
@@ -125,8 +125,8 @@ fn worker(
 fn boinc(settings: &Node, findings: &mut Findings) -> Option<FillerSpec> {
     let mut fields = Fields::of(settings, settings.place, "filler.settings", findings)?;
     let mut required_secret = |key: &str, secret: &str| {
-        let node = fields.need(key, &format!("secret:{secret}"), findings)?;
-        password(node, &fields.at(key), secret, findings)
+        let node = fields.require(key, &format!("secret:{secret}"), findings)?;
+        password(node, &fields.path_of(key), secret, findings)
     };
     let project = required_secret("project", "boinc-url");
     let key = required_secret("key", "boinc-key");

@@ -1,7 +1,7 @@
 //! `gateway:` of a closed home, and `passes:` in the settings of its gateway's vault.
 
 use super::diagnostics::{Findings, Place};
-use super::fields::{Fields, boolean, items, name, text, whole};
+use super::fields::{Fields, boolean, bounded_integer, items, name, text};
 use super::yaml_tree::{Key, Node, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::gateway::{GatewaySpec, OUTGOING_PORT, PORTS_MAX, Passage, SENDS_DEFAULT};
@@ -29,7 +29,7 @@ pub(super) fn read(key: &Key, node: &Node, home: &HomeSpec, findings: &mut Findi
     let mut sends = None;
     if matches!(node.value, Value::Map(_)) {
         let mut fields = Fields::of(node, key.place, "gateway", findings)?;
-        via = fields.need("via", "porte", findings);
+        via = fields.require("via", "porte", findings);
         ports = fields.take("ports");
         sends = fields.take("sends");
         fields.finish(&["via", "ports", "sends"], findings);
@@ -62,7 +62,7 @@ pub(super) fn passes(settings: &mut Fields<'_>, findings: &mut Findings) -> BTre
     let mut passages = BTreeMap::new();
     let mut owners = BTreeMap::new();
     for (key, node) in settings.take_entries("passes", findings) {
-        let path = format!("{}.{}", settings.at("passes"), key.text);
+        let path = format!("{}.{}", settings.path_of("passes"), key.text);
         let (ports, sends_a_day) = terms(key, node, &path, findings);
         // Every friend has the vault's port, whether it is named or not.
         let ports: BTreeMap<_, _> = ports.into_iter().filter(|(port, _)| *port != VAULT_PORT).collect();
@@ -97,12 +97,12 @@ fn terms(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> (BTreeM
     }
 
     let Some(mut fields) = Fields::of(node, key.place, path, findings) else { return Default::default() };
-    let ports = fields.take("ports").map(|node| port_list(node, &fields.at("ports"), findings));
+    let ports = fields.take("ports").map(|node| port_list(node, &fields.path_of("ports"), findings));
     let sends = fields.take("sends").and_then(|node| match &node.value {
         Value::Text(given) if given.starts_with(|c: char| c.is_ascii_digit()) => {
-            whole(node, &fields.at("sends"), 0..=SENDS_MAX, findings)
+            bounded_integer(node, &fields.path_of("sends"), 0..=SENDS_MAX, findings)
         }
-        _ => boolean(node, &fields.at("sends"), findings)?.then_some(SENDS_DEFAULT),
+        _ => boolean(node, &fields.path_of("sends"), findings)?.then_some(SENDS_DEFAULT),
     });
     fields.finish(&["ports", "sends"], findings);
     (ports.unwrap_or_default(), sends.unwrap_or(0))
@@ -114,7 +114,10 @@ fn port_list(node: &Node, path: &str, findings: &mut Findings) -> BTreeMap<u16, 
         findings.error(node.place, format!("`{path}` names more than {PORTS_MAX} ports"));
         return BTreeMap::new();
     }
-    given.iter().filter_map(|item| Some((whole(item, path, 1..=u16::MAX, findings)?, item.place))).collect()
+    given
+        .iter()
+        .filter_map(|item| Some((bounded_integer(item, path, 1..=u16::MAX, findings)?, item.place)))
+        .collect()
 }
 
 #[cfg(test)]

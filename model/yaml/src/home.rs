@@ -1,7 +1,7 @@
 //! The file as a whole: `home:`, `address:`, `placement:`, then all other sections.
 
 use super::diagnostics::{Findings, Notice, SpecErrors};
-use super::fields::{Fields, duration, name, number, text, whole};
+use super::fields::{Fields, bounded_integer, duration, name, number, text};
 use super::files::ReadFile;
 use super::sensor::SensorUse;
 use super::service::{Draft, SpecInputs};
@@ -71,7 +71,7 @@ pub fn parse_for(
         }
 
         interpolate::interpolate(&mut root, env, &mut findings);
-        findings.variables.end(thermidor_model::spec::used_variables::OF_HOME);
+        findings.variables.end(thermidor_model::spec::used_variables::HOME_OWNER);
         read(&root, &SpecInputs { env, files, destination }, &mut findings)
     });
 
@@ -115,7 +115,7 @@ fn read(root: &Node, inputs: &SpecInputs<'_>, findings: &mut Findings) -> Option
 
     let mut fields = Fields::of(root, root.place, "", findings)?;
 
-    let home = fields.need("home", "maison", findings).and_then(|n| home_name(n, "home", findings));
+    let home = fields.require("home", "maison", findings).and_then(|n| home_name(n, "home", findings));
     let formerly = fields.read("formerly", home_name, findings);
     let time_zone = fields.take("time_zone").and_then(|n| super::time_zone::read(n, findings));
     let address = fields.take("address").and_then(|n| address(n, findings));
@@ -139,8 +139,10 @@ fn read(root: &Node, inputs: &SpecInputs<'_>, findings: &mut Findings) -> Option
 
     let notify = fields.take_entry("notify").and_then(|(k, n)| notify::read(k, n, findings));
     let silence = fields.take("silence").map(|n| notify::silence(n, findings)).unwrap_or_default();
-    let (inherited, backup_up) =
-        fields.take_entry("backup").map(|(k, n)| backup::of_home(k, n, findings)).unwrap_or_default();
+    let (inherited, backup_up) = fields
+        .take_entry("backup")
+        .map(|(k, n)| backup::read_home_backup(k, n, findings))
+        .unwrap_or_default();
     let backup_places = super::backup_places::read(fields.take_entries("backup_places", findings), findings);
     let tie_breaker = fields.read("tie_breaker", home_name, findings);
 
@@ -198,10 +200,10 @@ fn read(root: &Node, inputs: &SpecInputs<'_>, findings: &mut Findings) -> Option
         draft.ports.retain(|(port, _)| spec.services[name].ports.contains(port));
     }
 
-    cross_checks::ports(&services, findings);
+    cross_checks::check_ports(&services, findings);
     app::check(&services, spec.volumes.len(), findings);
     heat_checks::check(&spec, root, findings);
-    super::yacy::note_ports(&mut spec);
+    super::yacy::record_ports(&mut spec);
     super::yacy::check(&spec, root, findings);
 
     // The page and the gateway are read last, because they are checked against the published ports.
@@ -308,13 +310,14 @@ fn placement(node: &Node, findings: &mut Findings) -> PlacementSpec {
 
     let move_gain_w = fields
         .take("move_gain_w")
-        .and_then(|n| number(n, &fields.at("move_gain_w"), "in watts", 0.0..=20_000.0, findings))
+        .and_then(|n| number(n, &fields.path_of("move_gain_w"), "in watts", 0.0..=20_000.0, findings))
         .unwrap_or(default.move_gain_w);
     let minimum_stay_s = fields
         .read_within("minimum_stay", duration, 0..=7 * 86_400_000, findings)
         .map_or(default.minimum_stay_s, |ms| ms.div_ceil(1000));
-    let moves_per_day =
-        fields.read_within("moves_per_day", whole, 0..=1000, findings).unwrap_or(default.moves_per_day);
+    let moves_per_day = fields
+        .read_within("moves_per_day", bounded_integer, 0..=1000, findings)
+        .unwrap_or(default.moves_per_day);
     fields.finish(&["move_gain_w", "minimum_stay", "moves_per_day"], findings);
     PlacementSpec { move_gain_w, minimum_stay_s, moves_per_day }
 }

@@ -42,7 +42,7 @@ pub(super) fn interpolate(node: &mut Node, env: &BTreeMap<String, String>, findi
         } else if text.contains('$') {
             match expand_counted(text, env, findings) {
                 Ok(expanded) => {
-                    findings.variables.note(text, env, &expanded.unset);
+                    findings.variables.record(text, env, &expanded.unset);
                     for name in expanded.unset {
                         findings.notice(place, format!("${{{name}}} is not set, so it is empty"));
                     }

@@ -21,10 +21,10 @@ pub(super) fn read(node: &Node, findings: &mut Findings) -> BTreeMap<HomeName, L
 
 fn terms(key: &Key, node: &Node, findings: &mut Findings) -> Option<LendingTerms> {
     let mut fields = Fields::of(node, key.place, &format!("jobs.for.{}", key.text), findings)?;
-    let kwh = fields.need("kwh_a_month", "50", findings);
-    let kwh = kwh.and_then(|n| number(n, &fields.at("kwh_a_month"), "kWh", 0.0..=100_000.0, findings));
+    let kwh = fields.require("kwh_a_month", "50", findings);
+    let kwh = kwh.and_then(|n| number(n, &fields.path_of("kwh_a_month"), "kWh", 0.0..=100_000.0, findings));
     let mut required_size = |key: &str, example: &str| {
-        size(fields.need(key, example, findings)?, &fields.at(key), 64 << 20..=1 << 50, findings)
+        size(fields.require(key, example, findings)?, &fields.path_of(key), 64 << 20..=1 << 50, findings)
     };
     let memory = required_size("memory", "4g");
     let disk = required_size("disk", "20g");

@@ -79,7 +79,7 @@ mod web_sites;
 mod yacy;
 mod yaml_tree;
 
-pub use addition::{Addition, Entry, adds_only, extended};
+pub use addition::{Addition, Entry, adds_only, with_entries};
 pub use app::as_data::{compose_as_json, with_variables};
 pub use app::differences::{differences_from_compose, relies_on_its_machine};
 pub use app::entry::{SOCKET_CONSENT, radiators_in_entry};
@@ -96,7 +96,7 @@ pub use files::{FileError, ReadFile, no_files};
 pub use home::{Destination, parse, parse_for, parse_with_variables};
 pub use interpolate::VariableError;
 pub use mail::SIEVE_PORT;
-pub use mail::certificate::CERTIFICATE_KEYS;
+pub use mail::certificate::CERTIFICATE_KEY_PREFIX;
 pub use mail::relays::relay_address;
 pub use new_backup::{with_backup_to, with_home_backup_to};
 pub use new_keys::{NewKey, with_keys, written_keys};

@@ -1,7 +1,7 @@
 //! `mqtt:`, the home's broker, and the names of topics.
 
 use super::diagnostics::Findings;
-use super::fields::{Fields, boolean, non_empty_text, text, whole};
+use super::fields::{Fields, boolean, bounded_integer, non_empty_text, text};
 use super::secret_reference::password;
 use super::yaml_tree::{Key, Node};
 use std::net::IpAddr;
@@ -15,9 +15,9 @@ const TOPIC_MAX_BYTES: usize = 1024;
 
 pub(super) fn read(key: &Key, node: &Node, findings: &mut Findings) -> Option<MqttSpec> {
     let mut fields = Fields::of_or_short(node, key.place, "mqtt", findings)?;
-    let host = fields.read_needed("host", "broker.lan", host, findings);
+    let host = fields.read_required("host", "broker.lan", host, findings);
     let tls = fields.take("tls").and_then(|n| boolean(n, "mqtt.tls", findings)).unwrap_or(false);
-    let port = fields.take("port").and_then(|n| whole(n, "mqtt.port", 1..=u16::MAX, findings));
+    let port = fields.take("port").and_then(|n| bounded_integer(n, "mqtt.port", 1..=u16::MAX, findings));
 
     if fields.place_of("user").is_none()
         && let Some(place) = fields.place_of("password")

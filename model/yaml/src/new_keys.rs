@@ -1,6 +1,6 @@
 //! Adds keys to a mapping in the text of a home.yaml, and leaves the rest of the text as it is.
 
-use super::addition::plain;
+use super::addition::canonical_text;
 use super::diagnostics::{Findings, Place};
 use super::yaml_tree::{self, Key, Node, Value};
 use std::borrow::Cow;
@@ -46,7 +46,7 @@ pub fn with_keys(text: &str, path: &[&str], keys: &[NewKey]) -> Option<String> {
 
     let body = text.strip_prefix('\u{feff}').unwrap_or(text);
     let mut root = yaml_tree::parse(body, &mut Findings::default())?;
-    let before = plain(&root);
+    let before = canonical_text(&root);
     let entries = mapping(&mut root, path)?;
     let first = entries.first()?.0.place;
     let last = entries.last()?.0.place;
@@ -57,7 +57,7 @@ pub fn with_keys(text: &str, path: &[&str], keys: &[NewKey]) -> Option<String> {
         let Some(entries) = mapping(&mut root, path) else { return false };
         let count = entries.len();
         entries.retain(|(key, _)| keys.iter().all(|new| new.key != key.text));
-        count - entries.len() == keys.len() && plain(&root) == before
+        count - entries.len() == keys.len() && canonical_text(&root) == before
     };
     let edited =
         as_lines(body, last, keys).into_iter().chain(in_braces(body, first, keys)).find(adds_only_keys)?;

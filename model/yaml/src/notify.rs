@@ -1,7 +1,7 @@
 //! `notify:` and `silence:`
 
 use super::diagnostics::Findings;
-use super::fields::{Fields, boolean, items, non_empty_text, whole};
+use super::fields::{Fields, boolean, bounded_integer, items, non_empty_text};
 use super::secret_reference::password;
 use super::yaml_tree::{Key, Node};
 use std::collections::BTreeSet;
@@ -23,8 +23,8 @@ pub(super) fn read(key: &Key, node: &Node, findings: &mut Findings) -> Option<No
     let from = fields.take("from");
     let mut smtp = fields.take("smtp");
     if !has_url || to.is_some() || from.is_some() || smtp.is_some() {
-        to = to.or_else(|| fields.need("to", "[marie@elsewhere.example]", findings));
-        smtp = smtp.or_else(|| fields.need("smtp", "{ host: smtp.elsewhere.example }", findings));
+        to = to.or_else(|| fields.require("to", "[marie@elsewhere.example]", findings));
+        smtp = smtp.or_else(|| fields.require("smtp", "{ host: smtp.elsewhere.example }", findings));
     }
 
     let to: Vec<String> = to.map_or_else(Vec::new, |n| {
@@ -42,7 +42,7 @@ fn url_with_token(name: &str, node: &Node, findings: &mut Findings) -> Option<No
     let path = format!("notify.{name}");
     let mut fields = Fields::of_or_short(node, node.place, &path, findings)?;
     let read = |node: &Node, _: &str, findings: &mut Findings| url(name, node, findings);
-    let address = fields.read_needed("url", "https://ntfy.example/topic", read, findings);
+    let address = fields.read_required("url", "https://ntfy.example/topic", read, findings);
     let token = fields.take("token").and_then(|n| password(n, &format!("{path}.token"), name, findings));
     fields.finish(&["url", "token"], findings);
     Some(NotifyUrl { url: address?, token })
@@ -76,14 +76,14 @@ pub(super) fn silence(node: &Node, findings: &mut Findings) -> BTreeSet<Reminder
     let mut silenced = BTreeSet::new();
     for item in items(node, "silence", findings).iter() {
         let Some(given) = non_empty_text(item, "silence", findings) else { continue };
-        match Reminder::ALL.into_iter().find(|known| known.word() == given) {
+        match Reminder::ALL.into_iter().find(|known| known.as_str() == given) {
             Some(known) => {
                 silenced.insert(known);
             }
             None => {
                 findings
                     .error(item.place, format!("`silence`: there is no reminder `{given}`"))
-                    .help(format!("write some of {}", Reminder::ALL.map(Reminder::word).join(", ")));
+                    .help(format!("write some of {}", Reminder::ALL.map(Reminder::as_str).join(", ")));
             }
         }
     }
@@ -106,9 +106,9 @@ fn mailbox(node: &Node, path: &str, findings: &mut Findings) -> Option<String> {
 
 fn smtp_server(node: &Node, findings: &mut Findings) -> Option<SmtpSpec> {
     let mut fields = Fields::of(node, node.place, "notify.smtp", findings)?;
-    let host = fields.read_needed("host", "smtp.elsewhere.example", non_empty_text, findings);
+    let host = fields.read_required("host", "smtp.elsewhere.example", non_empty_text, findings);
     let port = match fields.take("port") {
-        Some(node) => whole(node, "notify.smtp.port", 1..=u16::MAX, findings),
+        Some(node) => bounded_integer(node, "notify.smtp.port", 1..=u16::MAX, findings),
         None => Some(465),
     };
     let tls = match fields.take("tls") {

@@ -1,12 +1,12 @@
 //! `page:`, the settings of the home's web page.
 
 use super::diagnostics::Findings;
-use super::fields::{Fields, boolean, items, non_empty_text, temperature, whole};
+use super::fields::{Fields, boolean, bounded_integer, items, non_empty_text, temperature};
 use super::web_sites::host_name;
 use super::yaml_tree::{Key, Node, Value};
 use std::collections::BTreeMap;
 use thermidor_model::page::LABEL_MAX;
-use thermidor_model::spec::web_types::published;
+use thermidor_model::spec::web_types::published_ports;
 use thermidor_model::spec::{HomeSpec, PageSpec, nearest};
 
 /// Whether the home needs the port itself, for its members or, from 7500 on, for its volumes.
@@ -23,7 +23,7 @@ pub(super) fn read(key: &Key, node: &Node, home: &HomeSpec, findings: &mut Findi
     }
 
     let user = home.services.iter().find(|(_, service)| {
-        published(service).iter().any(|(_, port)| port.published == page.port && !port.udp)
+        published_ports(service).iter().any(|(_, port)| port.published == page.port && !port.udp)
     });
     let user = user.map(|(name, _)| name.as_str()).or(is_reserved(page.port).then_some("the home itself"));
     if !page.is_closed
@@ -37,7 +37,9 @@ pub(super) fn read(key: &Key, node: &Node, home: &HomeSpec, findings: &mut Findi
 }
 
 fn read_settings(mut fields: Fields<'_>, home: &HomeSpec, page: &mut PageSpec, findings: &mut Findings) {
-    if let Some(port) = fields.take("port").and_then(|n| whole(n, "page.port", 1..=u16::MAX, findings)) {
+    if let Some(port) =
+        fields.take("port").and_then(|n| bounded_integer(n, "page.port", 1..=u16::MAX, findings))
+    {
         page.port = port;
     }
 

@@ -184,7 +184,7 @@ fn ensure_safe(old: &str, new: &str) -> Result<(), EditRefusal> {
 
 /// Returns the path and the text of each leaf, in a form that can be compared.
 fn leaf_texts(root: &Node) -> BTreeSet<(Vec<&str>, String)> {
-    leaves(root).into_iter().map(|(path, node)| (path, super::addition::plain(node))).collect()
+    leaves(root).into_iter().map(|(path, node)| (path, super::addition::canonical_text(node))).collect()
 }
 
 fn is_below(path: &[&str], pattern: &str) -> bool {

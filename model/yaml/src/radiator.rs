@@ -1,7 +1,7 @@
 //! One entry of `radiators:`.
 
 use super::diagnostics::{Findings, Place};
-use super::fields::{Fields, choice, number, temperature, text};
+use super::fields::{Fields, number, report_invalid_choice, temperature, text};
 use super::sensor::SensorUse;
 use super::yaml_tree::{Key, Node};
 use super::{air, comfort, day_spans, element, room, sensor};
@@ -52,7 +52,9 @@ pub(super) fn read(key: &Key, node: &Node, findings: &mut Findings) -> Option<Ra
     let power = if is_power_guessed {
         Some((GUESSED_POWER_W, key.place))
     } else {
-        fields.need("power", "250", findings).and_then(|n| watts(n, &fields.at("power"), 1.0, findings))
+        fields
+            .require("power", "250", findings)
+            .and_then(|n| watts(n, &fields.path_of("power"), 1.0, findings))
     };
 
     let sensor = sensor::take(&mut fields, "sensor", SensorUse::Own, findings);
@@ -60,15 +62,15 @@ pub(super) fn read(key: &Key, node: &Node, findings: &mut Findings) -> Option<Ra
     heating.is_power_guessed = is_power_guessed;
     let comfort = fields
         .take("comfort")
-        .and_then(|n| comfort::read(n, &fields.at("comfort"), heats, &mut heating, findings));
+        .and_then(|n| comfort::read(n, &fields.path_of("comfort"), heats, &mut heating, findings));
 
     heating.case_limit_c = case_limit(&mut fields, findings);
     heating.case = sensor::take(&mut fields, "case", SensorUse::Temperature, findings);
     heating.meter = sensor::take(&mut fields, "meter", SensorUse::Plug, findings);
     if let Some((key, node)) = fields.take_entry("air") {
-        heating.air = air::read(key, node, &fields.at("air"), heats, findings).unwrap_or_default();
+        heating.air = air::read(key, node, &fields.path_of("air"), heats, findings).unwrap_or_default();
     }
-    heating.room = fields.take("room").and_then(|n| room::read(n, &fields.at("room"), heats, findings));
+    heating.room = fields.take("room").and_then(|n| room::read(n, &fields.path_of("room"), heats, findings));
     fields.finish(KEYS, findings);
 
     Some(RadiatorSpec { heats: heats?, power_w: power?.0, sensor, comfort, heating })
@@ -80,7 +82,7 @@ fn heats(
     fields: &Fields<'_>,
     findings: &mut Findings,
 ) -> Option<Heats> {
-    match (text(node, &fields.at("heats"), findings)?, tank) {
+    match (text(node, &fields.path_of("heats"), findings)?, tank) {
         ("room", None) => Some(Heats::Room),
         ("room", Some((key, _))) => {
             findings
@@ -90,7 +92,7 @@ fn heats(
             None
         }
         ("water", Some((_, tank))) => {
-            let tank_l = number(tank, &fields.at("tank"), "in litres", 1.0..=10_000.0, findings)?;
+            let tank_l = number(tank, &fields.path_of("tank"), "in litres", 1.0..=10_000.0, findings)?;
             Some(Heats::Water { tank_l })
         }
         ("water", None) => {
@@ -100,7 +102,7 @@ fn heats(
             None
         }
         (other, _) => {
-            choice(node, &fields.at("heats"), other, &["room", "water"], findings);
+            report_invalid_choice(node, &fields.path_of("heats"), other, &["room", "water"], findings);
             None
         }
     }
@@ -109,7 +111,7 @@ fn heats(
 /// Reads `case_limit:`. It must be called before `case` is taken, because it checks that the key is there.
 fn case_limit(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<f64> {
     let (key, node) = fields.take_entry("case_limit")?;
-    let at = fields.at("case_limit");
+    let at = fields.path_of("case_limit");
     if fields.place_of("case").is_none() {
         findings
             .error(key.place, format!("`{at}` needs `case:`, the sensor that it is the limit of"))
@@ -128,14 +130,15 @@ fn read_power_keys(
     power: Option<(f64, Place)>,
     findings: &mut Findings,
 ) -> RadiatorHeating {
-    let mut take_watts =
-        |key: &str, least_w: f64| fields.take(key).and_then(|n| watts(n, &fields.at(key), least_w, findings));
+    let mut take_watts = |key: &str, least_w: f64| {
+        fields.take(key).and_then(|n| watts(n, &fields.path_of(key), least_w, findings))
+    };
     let idle = take_watts("idle", 0.0);
     let limit = take_watts("limit", 0.0);
     let socket = take_watts("socket", 1.0);
     let fallback = take_watts("fallback", 0.0);
     let quiet = fields.take("quiet").and_then(|node| {
-        let spans = Fields::of(node, node.place, &fields.at("quiet"), findings)?;
+        let spans = Fields::of(node, node.place, &fields.path_of("quiet"), findings)?;
         Some(day_spans::read(spans, "60", "W", findings, |n, at, findings| {
             Some(watts(n, at, 0.0, findings)?.0)
         }))
@@ -143,7 +146,7 @@ fn read_power_keys(
 
     let element_entry = fields.take_entry("element");
     let element =
-        element_entry.and_then(|(key, node)| element::read(key, node, &fields.at("element"), findings));
+        element_entry.and_then(|(key, node)| element::read(key, node, &fields.path_of("element"), findings));
     let idle_w = idle.map_or(0.0, |(idle_w, _)| idle_w);
     let element_w = element.as_ref().map_or(0.0, |element| element.power_w);
 
@@ -151,7 +154,7 @@ fn read_power_keys(
         && idle_w >= power_w
     {
         findings
-            .error(place, format!("`{}` is {idle_w} W: it must be less than `power`", fields.at("idle")))
+            .error(place, format!("`{}` is {idle_w} W: it must be less than `power`", fields.path_of("idle")))
             .also(power_place, format!("`power` is {power_w} W here"))
             .help("`idle` is the machine's power without any work, `power` that at full load");
     }
@@ -163,14 +166,14 @@ fn read_power_keys(
         {
             let with_idle =
                 if idle_w > 0.0 { format!(" and the idle machine {idle_w} W") } else { String::new() };
-            let at = fields.at("element");
+            let at = fields.path_of("element");
             findings
                 .error(key.place, format!("`{at}` takes {element_w} W{with_idle}, more than `socket` allows"))
                 .also(place, format!("`socket` is {socket_w} W here"))
                 .help("it could never be switched on: use a smaller heater");
         } else if idle_w > socket_w {
             findings
-                .error(place, format!("`{}` is {socket_w} W, less than `idle`", fields.at("socket")))
+                .error(place, format!("`{}` is {socket_w} W, less than `idle`", fields.path_of("socket")))
                 .help("write what the socket may carry, in watts: 10 A at 230 V are 2300");
         }
     }
@@ -180,7 +183,7 @@ fn read_power_keys(
         && element_entry.is_some() == element.is_some()
         && fallback_w > power_w + element_w
     {
-        let at = fields.at("fallback");
+        let at = fields.path_of("fallback");
         let most_w = power_w + element_w;
         findings
             .error(place, format!("`{at}` is {fallback_w} W, but the radiator has only {most_w} W"))

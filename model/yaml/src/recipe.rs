@@ -2,7 +2,9 @@
 
 use super::certificate_file::certificate_file;
 use super::diagnostics::Findings;
-use super::fields::{Fields, boolean, choice, items, name as name_of, non_empty_text, size, text};
+use super::fields::{
+    Fields, boolean, items, name as name_of, non_empty_text, report_invalid_choice, size, text,
+};
 use super::mail;
 use super::service::SpecInputs;
 use super::yacy::YACY_PORT;
@@ -81,14 +83,16 @@ pub(super) fn read(
     let Some(recipe) = recipe else {
         if let Some((key, _)) = settings {
             findings
-                .error(key.place, format!("`{}` needs a `recipe:`", fields.at("settings")))
+                .error(key.place, format!("`{}` needs a `recipe:`", fields.path_of("settings")))
                 .help("only recipes have settings; configure an image with `environment:`");
         }
         return (None, Defaults::default());
     };
-    let Some(name) = text(recipe, &fields.at("recipe"), findings) else { return (None, Defaults::default()) };
+    let Some(name) = text(recipe, &fields.path_of("recipe"), findings) else {
+        return (None, Defaults::default());
+    };
 
-    let path = fields.at("settings");
+    let path = fields.path_of("settings");
     let inner = match settings {
         Some((key, node)) => Fields::of(node, key.place, &path, findings),
         None => Some(Fields::empty(fields.place, &path)),
@@ -104,7 +108,13 @@ pub(super) fn read(
             Some(RecipeSpec::Jobs)
         }
         other => {
-            choice(recipe, &fields.at("recipe"), other, &["jobs", "mail", "vault", "web", "yacy"], findings);
+            report_invalid_choice(
+                recipe,
+                &fields.path_of("recipe"),
+                other,
+                &["jobs", "mail", "vault", "web", "yacy"],
+                findings,
+            );
             None
         }
     });
@@ -116,11 +126,11 @@ pub(super) fn read(
 fn web(mut fields: Fields<'_>, inputs: &SpecInputs<'_>, findings: &mut Findings) -> WebSpec {
     let mut setting = |key: &str, what: &str, example: &str, is_valid: fn(&str) -> bool| {
         let node = fields.take(key)?;
-        let given = non_empty_text(node, &fields.at(key), findings)?.trim();
+        let given = non_empty_text(node, &fields.path_of(key), findings)?.trim();
         // Caddy would replace what stands in braces.
         if !is_valid(given) || !given.chars().all(|c| c.is_ascii_graphic() && !"{}".contains(c)) {
             findings
-                .error(node.place, format!("`{}`: `{given}` is not {what}", fields.at(key)))
+                .error(node.place, format!("`{}`: `{given}` is not {what}", fields.path_of(key)))
                 .help(format!("write it as in `{example}`"));
         }
         Some(given.to_string())
@@ -134,7 +144,7 @@ fn web(mut fields: Fields<'_>, inputs: &SpecInputs<'_>, findings: &mut Findings)
     });
 
     let acme_root_pem = fields.take("acme_root").and_then(|node| {
-        let path = fields.at("acme_root");
+        let path = fields.path_of("acme_root");
         if acme.is_none() {
             findings
                 .error(node.place, format!("`{path}` needs `acme:`"))
@@ -146,7 +156,7 @@ fn web(mut fields: Fields<'_>, inputs: &SpecInputs<'_>, findings: &mut Findings)
     let auto_update = fields.read("auto_update", boolean, findings);
     let dns = fields
         .take_entry("dns")
-        .and_then(|(key, node)| mail::dns::read(key, node, &fields.at("dns"), findings));
+        .and_then(|(key, node)| mail::dns::read(key, node, &fields.path_of("dns"), findings));
     fields.finish(&["email", "acme", "acme_root", "dns", "auto_update"], findings);
 
     WebSpec {
@@ -162,16 +172,16 @@ fn web(mut fields: Fields<'_>, inputs: &SpecInputs<'_>, findings: &mut Findings)
 }
 
 fn vault(mut fields: Fields<'_>, findings: &mut Findings) -> Option<VaultSpec> {
-    let lend = fields.need("lend", "50g", findings);
-    let lend_bytes = lend.and_then(|n| size(n, &fields.at("lend"), LEND_BYTES, findings));
+    let lend = fields.require("lend", "50g", findings);
+    let lend_bytes = lend.and_then(|n| size(n, &fields.path_of("lend"), LEND_BYTES, findings));
     let addresses = match fields.take("addresses") {
-        Some(node) => addresses(node, &fields.at("addresses"), findings),
+        Some(node) => addresses(node, &fields.path_of("addresses"), findings),
         None => Some(Vec::new()),
     };
 
     let mut friends = BTreeMap::new();
     for (key, node) in fields.take_entries("friends", findings) {
-        let path = format!("{}.{}", fields.at("friends"), key.text);
+        let path = format!("{}.{}", fields.path_of("friends"), key.text);
         let friend = name_of::<HomeName>(&key.text, key.place, findings);
         friends.extend(friend.zip(terms(key, node, &path, findings)));
     }
@@ -218,9 +228,9 @@ fn terms(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<
 
     let (up_bytes_s, up_by_hours) = match fields.take("up") {
         Some(node) if matches!(node.value, Value::Map(_)) => {
-            (None, super::backup::limits_by_hours(node, &fields.at("up"), findings))
+            (None, super::backup::limits_by_hours(node, &fields.path_of("up"), findings))
         }
-        up => (up.map(|node| size(node, &fields.at("up"), RATE_BYTES_S, findings)), Vec::new()),
+        up => (up.map(|node| size(node, &fields.path_of("up"), RATE_BYTES_S, findings)), Vec::new()),
     };
     let hours = super::backup::windows(&mut fields, "hours", findings);
     fields.finish(&["lend", "up", "down", "hours"], findings);

@@ -44,9 +44,9 @@ fn host(key: &Key, findings: &mut Findings) -> Option<String> {
 
 fn login(key: &Key, node: &Node, findings: &mut Findings) -> Option<RegistrySpec> {
     let mut fields = Fields::of(node, key.place, &format!("registries.{}", key.text), findings)?;
-    let user = fields.read_needed("user", "marie", non_empty_text, findings);
-    let secret = fields.need("password", "secret:registry", findings);
-    let secret = secret.and_then(|n| password(n, &fields.at("password"), "registry", findings));
+    let user = fields.read_required("user", "marie", non_empty_text, findings);
+    let secret = fields.require("password", "secret:registry", findings);
+    let secret = secret.and_then(|n| password(n, &fields.path_of("password"), "registry", findings));
     fields.finish(&["user", "password"], findings);
     Some(RegistrySpec { user: user?.to_owned(), password: secret? })
 }

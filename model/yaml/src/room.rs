@@ -42,7 +42,7 @@ pub(super) fn read(
     let mut fields = Fields::of(node, node.place, path, findings)?;
     let problems_before = findings.problems.len();
     let [loss, built, year_kwh, area_m2, capacity, sun_m2, gains_w] = KEYS.map(|(key, unit, range)| {
-        fields.take(key).and_then(|n| number(n, &fields.at(key), unit, range, findings))
+        fields.take(key).and_then(|n| number(n, &fields.path_of(key), unit, range, findings))
     });
     fields.finish(&KEYS.map(|(key, ..)| key), findings);
 

@@ -1,7 +1,7 @@
 //! `router:`, who keeps the router's port forwards.
 
 use super::diagnostics::Findings;
-use super::fields::{choice, text};
+use super::fields::{report_invalid_choice, text};
 use super::yaml_tree::Node;
 use thermidor_model::spec::AddressSpec;
 
@@ -15,7 +15,7 @@ pub(super) fn read(node: &Node, address: Option<AddressSpec>, findings: &mut Fin
                 .help("write a free one of the radiators' network, as in `address: 192.168.1.50/24`");
         }
         Some("manual") | None => {}
-        Some(other) => choice(node, "router", other, &["forward", "manual"], findings),
+        Some(other) => report_invalid_choice(node, "router", other, &["forward", "manual"], findings),
     }
     false
 }

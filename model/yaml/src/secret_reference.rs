@@ -1,7 +1,7 @@
 //! References to sealed secrets: `secret:NAME`.
 
 use super::diagnostics::{Findings, Place};
-use super::fields::{last, text};
+use super::fields::{last_key, text};
 use super::yaml_tree::Node;
 use thermidor_model::spec::SecretName;
 
@@ -31,7 +31,7 @@ pub(super) fn password(
 ) -> Option<SecretName> {
     let help = format!(
         "run `thermidor secret set {suggested_name}` and write `{}: secret:{suggested_name}`",
-        last(path)
+        last_key(path)
     );
     secret(node, path, &help, findings)
 }

@@ -1,10 +1,10 @@
 //! A sensor: its source, and the unit of its number.
 
 use super::diagnostics::Findings;
-use super::fields::{Fields, choice, duration, non_empty_text, number, temperature, text};
+use super::fields::{Fields, duration, non_empty_text, number, report_invalid_choice, temperature, text};
 use super::mqtt::topic;
 use super::secret_reference::secret;
-use super::service::{absolute, argv};
+use super::service::{absolute_path, argv};
 use super::yaml_tree::{Key, Node, Value};
 use std::collections::BTreeMap;
 use thermidor_model::spec::units::TEMPERATURE_UNITS;
@@ -104,7 +104,7 @@ pub(super) fn take(
     findings: &mut Findings,
 ) -> Option<SensorSpec> {
     let node = fields.take(key)?;
-    let sensor_fields = Fields::of(node, node.place, &fields.at(key), findings)?;
+    let sensor_fields = Fields::of(node, node.place, &fields.path_of(key), findings)?;
     read(sensor_fields, usage, &[], findings)
 }
 
@@ -244,7 +244,7 @@ fn read_unit(
         usage.units().iter().find(|(name, ..)| *name == given.replace('°', ""))
     else {
         let names: Vec<&str> = usage.units().iter().map(|(name, ..)| *name).collect();
-        choice(node, &path, given, &names, findings);
+        report_invalid_choice(node, &path, given, &names, findings);
         return None;
     };
 
@@ -288,7 +288,7 @@ fn read_factor(
 
 fn stale(fields: &mut Fields<'_>, default_s: u64, usage: SensorUse, findings: &mut Findings) -> Option<u64> {
     let Some(node) = fields.take("stale") else { return Some(default_s) };
-    let stale_ms = duration(node, &fields.at("stale"), 1000..=usage.stale_max_s() * 1000, findings)?;
+    let stale_ms = duration(node, &fields.path_of("stale"), 1000..=usage.stale_max_s() * 1000, findings)?;
     Some(stale_ms.div_ceil(1000))
 }
 
@@ -307,7 +307,7 @@ fn kernel_name(node: &Node, path: &str, findings: &mut Findings) -> Option<Strin
 /// Reads `path:`, which selects a value within a response or a message. It is empty if the key is missing.
 fn value_path<'n>(fields: &mut Fields<'n>, findings: &mut Findings) -> Option<&'n str> {
     let Some(node) = fields.take("path") else { return Some("") };
-    text(node, &fields.at("path"), findings)
+    text(node, &fields.path_of("path"), findings)
 }
 
 fn read_source(
@@ -321,7 +321,7 @@ fn read_source(
     match (key.text.as_str(), &node.value) {
         ("http", _) => {
             let mut fields = Fields::of_or_short(node, key.place, &path, findings)?;
-            let url = fields.read_needed("url", "http://sensor.lan/state", http_url, findings);
+            let url = fields.read_required("url", "http://sensor.lan/state", http_url, findings);
             let inner = value_path(&mut fields, findings);
             let stale_s = stale(&mut fields, POLLED_STALE_S, usage, findings);
             let (token, headers) = http_login(&mut fields, findings);
@@ -330,14 +330,14 @@ fn read_source(
         }
         ("file", _) => {
             let mut fields = Fields::of_or_short(node, key.place, &path, findings)?;
-            let file = fields.read_needed("path", "/run/sensors/room", absolute, findings);
+            let file = fields.read_required("path", "/run/sensors/room", absolute_path, findings);
             let stale_s = stale(&mut fields, FILE_STALE_S, usage, findings);
             fields.finish(&["path", "stale"], findings);
             Some(SensorSpec::File { path: file?, stale_s: stale_s? })
         }
         ("command", Value::Map(_)) => {
             let mut fields = Fields::of(node, key.place, &path, findings)?;
-            let run = fields.read_needed("run", "[/usr/local/bin/temperature, salon]", program, findings);
+            let run = fields.read_required("run", "[/usr/local/bin/temperature, salon]", program, findings);
             let stale_s = stale(&mut fields, POLLED_STALE_S, usage, findings);
             fields.finish(&["run", "stale"], findings);
             Some(SensorSpec::Command { argv: run?, stale_s: stale_s? })
@@ -348,7 +348,7 @@ fn read_source(
         }
         ("mqtt", _) => {
             let mut fields = Fields::of_or_short(node, key.place, &path, findings)?;
-            let topic = fields.read_needed("topic", "zigbee2mqtt/salon", topic, findings);
+            let topic = fields.read_required("topic", "zigbee2mqtt/salon", topic, findings);
             let inner = value_path(&mut fields, findings);
             let stale_s = stale(&mut fields, usage.mqtt_stale_s(), usage, findings);
             fields.finish(&["topic", "path", "stale"], findings);
@@ -356,9 +356,9 @@ fn read_source(
         }
         ("hwmon", _) => {
             let mut fields = Fields::of_or_short(node, key.place, &path, findings)?;
-            let chip = fields.read_needed("chip", "nct6775", kernel_name, findings);
+            let chip = fields.read_required("chip", "nct6775", kernel_name, findings);
             let input = match fields.take("input") {
-                Some(node) => kernel_name(node, &fields.at("input"), findings),
+                Some(node) => kernel_name(node, &fields.path_of("input"), findings),
                 None => Some(String::new()),
             };
             fields.finish(&["chip", "input"], findings);
@@ -375,8 +375,8 @@ fn http_login(
     findings: &mut Findings,
 ) -> (Option<SecretName>, BTreeMap<String, EnvValue>) {
     let token_node = fields.take("token");
-    let token = token_node.and_then(|node| secret(node, &fields.at("token"), SECRET_HINT, findings));
-    let path = fields.at("headers");
+    let token = token_node.and_then(|node| secret(node, &fields.path_of("token"), SECRET_HINT, findings));
+    let path = fields.path_of("headers");
     let mut headers = BTreeMap::new();
 
     for (key, node) in fields.take_entries("headers", findings) {
@@ -436,19 +436,20 @@ pub(super) fn program(node: &Node, path: &str, findings: &mut Findings) -> Optio
 fn simulated(key: &Key, node: &Node, path: &str, findings: &mut Findings) -> Option<SensorSpec> {
     let mut fields = Fields::of(node, key.place, path, findings)?;
     let degrees = |name: &str, fields: &mut Fields<'_>, findings: &mut Findings| {
-        let node = fields.need(name, "15", findings)?;
-        temperature(node, &fields.at(name), -60.0..=100.0, findings)
+        let node = fields.require(name, "15", findings)?;
+        temperature(node, &fields.path_of(name), -60.0..=100.0, findings)
     };
     let start_c = degrees("start", &mut fields, findings);
     let outdoor_c = degrees("outdoor", &mut fields, findings);
 
-    let loss = fields.need("loss_w_per_k", "80", findings);
-    let loss = loss.and_then(|n| number(n, &fields.at("loss_w_per_k"), "in W/K", 0.0..=10_000.0, findings));
-    let capacity = fields.need("capacity_kj_per_k", "2000", findings);
-    let capacity =
-        capacity.and_then(|n| number(n, &fields.at("capacity_kj_per_k"), "in kJ/K", 0.001..=1e6, findings));
+    let loss = fields.require("loss_w_per_k", "80", findings);
+    let loss =
+        loss.and_then(|n| number(n, &fields.path_of("loss_w_per_k"), "in W/K", 0.0..=10_000.0, findings));
+    let capacity = fields.require("capacity_kj_per_k", "2000", findings);
+    let capacity = capacity
+        .and_then(|n| number(n, &fields.path_of("capacity_kj_per_k"), "in kJ/K", 0.001..=1e6, findings));
     let speed = match fields.take("speed") {
-        Some(node) => number(node, &fields.at("speed"), "", 0.01..=100_000.0, findings),
+        Some(node) => number(node, &fields.path_of("speed"), "", 0.01..=100_000.0, findings),
         None => Some(1.0),
     };
     fields.finish(&["start", "loss_w_per_k", "capacity_kj_per_k", "outdoor", "speed"], findings);

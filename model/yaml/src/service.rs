@@ -30,8 +30,7 @@ pub(super) struct Draft {
 }
 
 /// The longest `stop_grace_period`, because a move may not take longer than an hour.
-#[deprecated = "STOP_MAX_MS=>STOP_GRACE_MAX_MS"]
-pub(super) const STOP_MAX_MS: u64 = 3_600_000;
+pub(super) const STOP_GRACE_MAX_MS: u64 = 3_600_000;
 
 const SECOND_MS: u64 = 1000;
 
@@ -79,17 +78,17 @@ pub(super) fn read(
 
     let healthcheck = fields.take("healthcheck").and_then(|n| read_healthcheck(n, &path, findings));
     let user = fields.read("user", non_empty_text, findings).map(str::to_string);
-    let working_dir = fields.read("working_dir", absolute, findings);
+    let working_dir = fields.read("working_dir", absolute_path, findings);
     let init = fields.read("init", super::fields::boolean, findings);
     let memory_max_bytes = fields.read_within("mem_limit", size, 6 << 20..=1 << 42, findings);
     let cpus_max =
-        fields.take("cpus").and_then(|n| number(n, &fields.at("cpus"), "", 0.01..=1024.0, findings));
+        fields.take("cpus").and_then(|n| number(n, &fields.path_of("cpus"), "", 0.01..=1024.0, findings));
 
-    let stop_ms = fields.read_within("stop_grace_period", duration, 0..=STOP_MAX_MS, findings);
+    let stop_ms = fields.read_within("stop_grace_period", duration, 0..=STOP_GRACE_MAX_MS, findings);
     let stop_s = stop_ms.map(|ms| ms.div_ceil(SECOND_MS)).or(defaults.stop_grace_s);
     let restart = fields
         .take_entry("restart")
-        .and_then(|(key, node)| compose::restart(node, key, &fields.at("restart"), findings));
+        .and_then(|(key, node)| compose::restart(node, key, &fields.path_of("restart"), findings));
 
     let heat = fields.take("heat").and_then(|n| heat_class(n, &path, findings));
     let (place, radiators) = match fields.take("place") {
@@ -147,7 +146,7 @@ fn read_image(
     findings: &mut Findings,
 ) -> Option<String> {
     let (key, node) = entry?;
-    let image = non_empty_text(node, &fields.at("image"), findings)?;
+    let image = non_empty_text(node, &fields.path_of("image"), findings)?;
     if is_built {
         findings.notice(key.place, "`image` is ignored: the image is built, and named after its content");
         return None;
@@ -157,7 +156,7 @@ fn read_image(
 
 fn internet(fields: &mut Fields<'_>, recipe: Option<&RecipeSpec>, findings: &mut Findings) -> bool {
     let Some(node) = fields.take("internet") else { return false };
-    let path = fields.at("internet");
+    let path = fields.path_of("internet");
     let given = super::fields::boolean(node, &path, findings);
 
     let serves_internet =
@@ -171,10 +170,10 @@ fn internet(fields: &mut Fields<'_>, recipe: Option<&RecipeSpec>, findings: &mut
 }
 
 pub(super) fn disposable(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<String> {
-    let path = fields.at("disposable");
+    let path = fields.path_of("disposable");
     let mut paths = Vec::new();
     for item in fields.take_items("disposable", findings) {
-        let Some(given) = absolute(item, &path, findings) else { continue };
+        let Some(given) = absolute_path(item, &path, findings) else { continue };
         if given.contains(['*', '?']) {
             findings
                 .error(item.place, format!("`{path}` takes no patterns, such as `{given}`"))
@@ -212,8 +211,7 @@ pub(super) fn argv(node: &Node, path: &str, findings: &mut Findings) -> Option<V
     }
 }
 
-#[deprecated = "absolute=>absolute_path"]
-pub(super) fn absolute(node: &Node, path: &str, findings: &mut Findings) -> Option<String> {
+pub(super) fn absolute_path(node: &Node, path: &str, findings: &mut Findings) -> Option<String> {
     let given = non_empty_text(node, path, findings)?;
     if !given.starts_with('/') {
         findings
@@ -267,7 +265,7 @@ fn read_healthcheck(node: &Node, path: &str, findings: &mut Findings) -> Option<
     let mut fields = Fields::of(node, node.place, &path, findings)?;
 
     let take_ms = |key: &str, fields: &mut Fields<'_>, findings: &mut Findings| {
-        let range = 0..=24 * STOP_MAX_MS;
+        let range = 0..=24 * STOP_GRACE_MAX_MS;
         fields.read_within(key, duration, range, findings).unwrap_or(0)
     };
     let interval_ms = take_ms("interval", &mut fields, findings);
@@ -275,12 +273,13 @@ fn read_healthcheck(node: &Node, path: &str, findings: &mut Findings) -> Option<
     let start_period_ms = take_ms("start_period", &mut fields, findings);
     fields.ignore(&["start_interval"], "`interval` counts from the start", findings);
 
-    let retries = fields.read_within("retries", super::fields::whole, 1..=1000u32, findings).unwrap_or(0);
+    let retries =
+        fields.read_within("retries", super::fields::bounded_integer, 1..=1000u32, findings).unwrap_or(0);
     let disable = fields.read("disable", super::fields::boolean, findings).unwrap_or(false);
     let test = match fields.take("test") {
         _ if disable => vec!["NONE".to_string()],
         None => Vec::new(),
-        Some(node) => read_health_test(node, &fields.at("test"), findings)?,
+        Some(node) => read_health_test(node, &fields.path_of("test"), findings)?,
     };
     fields.finish(
         &["test", "interval", "timeout", "retries", "start_period", "start_interval", "disable"],

@@ -3,7 +3,7 @@
 use super::compose::AS_APP;
 use super::compose_syntax::{WrittenMount, subpath};
 use super::diagnostics::{Findings, Place};
-use super::fields::{Fields, boolean, items, name, one_of, size, text, unknown, whole};
+use super::fields::{Fields, boolean, bounded_integer, items, name, one_of, report_unknown_key, size, text};
 use super::home::RadiatorCount;
 use super::recipe::Defaults;
 use super::yaml_tree::{Key, Node, Value};
@@ -168,7 +168,7 @@ fn bind_mount_hint(source: &str) -> &'static str {
 /// Takes the `volume:` of a long mount, and returns its `subpath`, which alone has an effect.
 fn volume_options(mount: &mut Fields<'_>, has_recipe: bool, findings: &mut Findings) -> Option<String> {
     let (key, node) = mount.take_entry("volume")?;
-    let mut fields = Fields::of(node, key.place, &mount.at("volume"), findings)?;
+    let mut fields = Fields::of(node, key.place, &mount.path_of("volume"), findings)?;
     if has_recipe {
         fields.ignore(&["subpath"], "the recipe uses the whole volume", findings);
     }
@@ -180,7 +180,7 @@ fn volume_options(mount: &mut Fields<'_>, has_recipe: bool, findings: &mut Findi
             "labels" => "labels are not passed on",
             extension if extension.starts_with("x-") => "only `subpath` has an effect",
             _ => {
-                unknown(key, &fields.path, &["subpath", "nocopy", "labels"], findings);
+                report_unknown_key(key, &fields.path, &["subpath", "nocopy", "labels"], findings);
                 continue;
             }
         };
@@ -221,19 +221,21 @@ pub(super) fn take_volume(
 ) -> Option<VolumeSpec> {
     let size_node = fields.take("size");
     let size_bytes = match size_node {
-        Some(node) => size(node, &fields.at("size"), SIZE_MIN_BYTES..=SIZE_MAX_BYTES, findings),
+        Some(node) => size(node, &fields.path_of("size"), SIZE_MIN_BYTES..=SIZE_MAX_BYTES, findings),
         None => Some(default_bytes),
     };
 
     let driver = match fields.take("replication") {
-        Some(node) => one_of(node, &fields.at("replication"), &[("none", VolumeDriver::Local)], findings)?,
+        Some(node) => {
+            one_of(node, &fields.path_of("replication"), &[("none", VolumeDriver::Local)], findings)?
+        }
         None => VolumeDriver::Replicated,
     };
     let driver = read_driver(fields, key, driver, findings)?;
     if driver.is_folder()
         && let Some(node) = size_node
     {
-        let path = fields.at("size");
+        let path = fields.path_of("size");
         findings.notice(node.place, format!("`{path}` is ignored: a folder has no size limit"));
     }
     let size_bytes = if driver.is_folder() { Some(0) } else { size_bytes };
@@ -241,7 +243,7 @@ pub(super) fn take_volume(
     let on_degraded = match fields.take("on_degraded") {
         Some(node) => {
             let choices = [("continue", OnDegraded::Continue), ("stop", OnDegraded::Stop)];
-            one_of(node, &fields.at("on_degraded"), &choices, findings)
+            one_of(node, &fields.path_of("on_degraded"), &choices, findings)
         }
         None => Some(OnDegraded::Continue),
     };
@@ -286,7 +288,7 @@ fn read_counts(
     }
 
     let replicas = match replicas_node {
-        Some(node) => whole(node, &fields.at("replicas"), 1..=64, findings)?,
+        Some(node) => bounded_integer(node, &fields.path_of("replicas"), 1..=64, findings)?,
         // A file that is read without its home may rely on three radiators.
         None if may_be_more && durability_node.is_some() => 3,
         None => default_replicas,
@@ -298,7 +300,7 @@ fn read_counts(
         let are = if radiators == 1 { "radiator is" } else { "radiators are" };
         let problem = findings.error(
             node.place,
-            format!("`{}` is {replicas}, but {radiators} {are} declared", fields.at("replicas")),
+            format!("`{}` is {replicas}, but {radiators} {are} declared", fields.path_of("replicas")),
         );
         if radiators > 0 {
             problem.help(format!("write `replicas: {radiators}`, or add radiators with `thermidor invite`"));
@@ -309,7 +311,7 @@ fn read_counts(
     }
 
     let durability = match durability_node {
-        Some(node) => whole(node, &fields.at("durability"), 1..=64, findings)?,
+        Some(node) => bounded_integer(node, &fields.path_of("durability"), 1..=64, findings)?,
         None => VolumeSpec::default_durability(driver, replicas),
     };
     if let Some(node) = durability_node
@@ -317,7 +319,7 @@ fn read_counts(
     {
         let problem = findings.error(
             node.place,
-            format!("`{}` is {durability}, but replicas is {replicas}", fields.at("durability")),
+            format!("`{}` is {durability}, but replicas is {replicas}", fields.path_of("durability")),
         );
         if let Some(replicas_node) = replicas_node {
             problem.also(replicas_node.place, format!("replicas: {replicas}"));
@@ -340,7 +342,7 @@ fn read_driver(
     let path = fields.take("path");
     let driver = fields.take_entry("driver");
     let named = match driver {
-        Some((_, node)) => Some(text(node, &fields.at("driver"), findings)?),
+        Some((_, node)) => Some(text(node, &fields.path_of("driver"), findings)?),
         None => None,
     };
 
@@ -354,7 +356,7 @@ fn read_driver(
                 .help("keep one of them");
             None
         }
-        (Some("shared"), _, Some(node)) => shared_folder(node, &fields.at("path"), findings),
+        (Some("shared"), _, Some(node)) => shared_folder(node, &fields.path_of("path"), findings),
         (Some("shared"), Some((key, _)), None) => {
             findings
                 .error(key.place, format!("`{}` has `driver: shared`, but no `path:`", fields.path))
@@ -366,7 +368,7 @@ fn read_driver(
         }
         (_, _, Some(node)) => {
             findings
-                .error(node.place, format!("`{}` is refused", fields.at("path")))
+                .error(node.place, format!("`{}` is refused", fields.path_of("path")))
                 .help("only `driver: shared` has a path: the home chooses where it stores other volumes");
             None
         }
@@ -412,10 +414,10 @@ fn take_compose_keys(fields: &mut Fields<'_>, findings: &mut Findings) {
     fields.refuse(&["driver_opts"], &instead, findings);
 
     if let Some(node) = fields.take("external")
-        && boolean(node, &fields.at("external"), findings) == Some(true)
+        && boolean(node, &fields.path_of("external"), findings) == Some(true)
     {
         findings
-            .error(node.place, format!("`{}: true` is refused", fields.at("external")))
+            .error(node.place, format!("`{}: true` is refused", fields.path_of("external")))
             .help("the home creates its volumes: set `size:`");
     }
 

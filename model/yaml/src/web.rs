@@ -5,7 +5,7 @@ use super::traefik_labels;
 use super::web_sites::{self, SiteDraft};
 use super::yaml_tree::{Node, get};
 use std::collections::BTreeSet;
-use thermidor_model::spec::web_types::{INNER_PORT_FIRST, published};
+use thermidor_model::spec::web_types::{INNER_PORT_FIRST, published_ports};
 use thermidor_model::spec::{
     AppPort, HomeSpec, MountSpec, OnDegraded, PortSpec, RecipeSpec, ServiceSpec, VolumeDriver, VolumeSpec,
     WEB_DATA, WEB_HTTP, WEB_HTTPS, WebSpec, is_lan_name,
@@ -247,7 +247,7 @@ fn free_ports(spec: &mut HomeSpec, server: &ServiceName, root: &Node, findings: 
         let path = format!("{}.{name}", section(service));
         let place = root.key_at(&path).unwrap_or(root.place);
         let mut refused = BTreeSet::new();
-        for (part, port) in published(service).into_iter().filter(|(_, port)| is_needed(*port)) {
+        for (part, port) in published_ports(service).into_iter().filter(|(_, port)| is_needed(*port)) {
             let number = port.published;
             match service.web.iter().find(|site| site.part == part && site.port == port.target) {
                 Some(site) => {

@@ -1,7 +1,7 @@
 //! One `web:` of a service or an app: its names, and the port that each leads to.
 
 use super::diagnostics::{Findings, Place};
-use super::fields::{Fields, boolean, choice, non_empty_text, whole};
+use super::fields::{Fields, boolean, bounded_integer, non_empty_text, report_invalid_choice};
 use super::yaml_tree::{Node, Value};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -50,7 +50,7 @@ fn site(node: &Node, path: &str, findings: &mut Findings) -> Option<SiteDraft> {
     let (mut fields, name) = match &node.value {
         Value::Map(_) => {
             let mut fields = Fields::of(node, node.place, path, findings)?;
-            let name = fields.need("name", "cloud.example.org", findings);
+            let name = fields.require("name", "cloud.example.org", findings);
             (fields, name)
         }
         _ => (Fields::empty(node.place, path), Some(node)),
@@ -65,16 +65,16 @@ fn site(node: &Node, path: &str, findings: &mut Findings) -> Option<SiteDraft> {
     }
 
     let part = fields.read("part", non_empty_text, findings);
-    let port = fields.read_within("port", whole, 1..=u16::MAX, findings);
+    let port = fields.read_within("port", bounded_integer, 1..=u16::MAX, findings);
     let tls = fields.read("tls", boolean, findings);
     let internet = fields.read("internet", boolean, findings);
 
     let authority = fields.take("authority");
     if let Some(node) = authority
-        && let Some(given) = non_empty_text(node, &fields.at("authority"), findings)
+        && let Some(given) = non_empty_text(node, &fields.path_of("authority"), findings)
         && given != "home"
     {
-        choice(node, &fields.at("authority"), given, &["home"], findings);
+        report_invalid_choice(node, &fields.path_of("authority"), given, &["home"], findings);
     }
     fields.finish(&["name", "path", "strip_path", "part", "port", "tls", "authority", "internet"], findings);
 

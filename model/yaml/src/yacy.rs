@@ -1,7 +1,7 @@
 //! The settings of the recipe `yacy`, and warnings about what YaCy can't run with.
 
 use super::diagnostics::Findings;
-use super::fields::{Fields, boolean, choice, duration, size, text, whole};
+use super::fields::{Fields, boolean, bounded_integer, duration, report_invalid_choice, size, text};
 use super::secret_reference::password;
 use super::yaml_tree::{Node, Value};
 use thermidor_model::spec::{CrawledSite, HomeSpec, RecipeSpec, YACY_NETWORKS, YacySpec, exact_size_text};
@@ -24,10 +24,10 @@ pub(super) fn read(mut fields: Fields<'_>, findings: &mut Findings) -> Option<Ya
     let problems_before = findings.problems.len();
 
     if let Some(node) = fields.take("network")
-        && let Some(given) = text(node, &fields.at("network"), findings)
+        && let Some(given) = text(node, &fields.path_of("network"), findings)
     {
         if !YACY_NETWORKS.contains(&given) {
-            choice(node, &fields.at("network"), given, &YACY_NETWORKS, findings);
+            report_invalid_choice(node, &fields.path_of("network"), given, &YACY_NETWORKS, findings);
         }
         yacy.names_defaults[0] = given == yacy.network;
         yacy.network = given.to_owned();
@@ -39,14 +39,17 @@ pub(super) fn read(mut fields: Fields<'_>, findings: &mut Findings) -> Option<Ya
     }
 
     yacy.password =
-        fields.take("password").and_then(|n| password(n, &fields.at("password"), "search", findings));
-    yacy.sites = sites(fields.take_items("sites", findings), &fields.at("sites"), findings);
+        fields.take("password").and_then(|n| password(n, &fields.path_of("password"), "search", findings));
+    yacy.sites = sites(fields.take_items("sites", findings), &fields.path_of("sites"), findings);
 
     if let Some(node) = fields.take("contribute") {
-        yacy.contributes = contribution(node, &fields.at("contribute"), findings);
+        yacy.contributes = contribution(node, &fields.path_of("contribute"), findings);
         if yacy.contributes.is_some() && yacy.network != YACY_NETWORKS[0] {
             findings
-                .error(node.place, format!("`{}` crawls for the public network", fields.at("contribute")))
+                .error(
+                    node.place,
+                    format!("`{}` crawls for the public network", fields.path_of("contribute")),
+                )
                 .help("write `network: freeworld`, or leave `contribute` out");
         }
     }
@@ -78,8 +81,8 @@ fn site(node: &Node, path: &str, findings: &mut Findings) -> Option<CrawledSite>
     let mut every_ms = None;
     if matches!(node.value, Value::Map(_)) {
         let mut fields = Fields::of(node, node.place, path, findings)?;
-        url = fields.need("url", "https://example.org/", findings);
-        depth = fields.read_within("depth", whole, 0..=99, findings);
+        url = fields.require("url", "https://example.org/", findings);
+        depth = fields.read_within("depth", bounded_integer, 0..=99, findings);
         every_ms = fields.read_within("every", duration, HOUR_MS..=366 * 24 * HOUR_MS, findings);
         fields.finish(&["url", "depth", "every"], findings);
     }
@@ -94,7 +97,7 @@ fn site(node: &Node, path: &str, findings: &mut Findings) -> Option<CrawledSite>
     Some(CrawledSite {
         url,
         depth: depth.unwrap_or(DEFAULT_DEPTH),
-        every_ms: every_ms.unwrap_or(DEFAULT_CRAWL_INTERVAL_MS),
+        interval_ms: every_ms.unwrap_or(DEFAULT_CRAWL_INTERVAL_MS),
     })
 }
 
@@ -104,15 +107,14 @@ fn contribution(node: &Node, path: &str, findings: &mut Findings) -> Option<u32>
     }
 
     let mut fields = Fields::of(node, node.place, path, findings)?;
-    let pages = fields.need("pages_a_minute", "60", findings);
-    let pages = pages.and_then(|n| whole(n, &fields.at("pages_a_minute"), 1..=6000, findings));
+    let pages = fields.require("pages_a_minute", "60", findings);
+    let pages = pages.and_then(|n| bounded_integer(n, &fields.path_of("pages_a_minute"), 1..=6000, findings));
     fields.finish(&["pages_a_minute"], findings);
     pages
 }
 
 /// Records in each YaCy's settings whether its port is published under another number.
-#[deprecated = "note_ports=>record_ports"]
-pub(super) fn note_ports(spec: &mut HomeSpec) {
+pub(super) fn record_ports(spec: &mut HomeSpec) {
     for service in spec.services.values_mut() {
         if let Some(RecipeSpec::Yacy(yacy)) = &mut service.recipe {
             yacy.follows_port =

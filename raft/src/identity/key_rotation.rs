@@ -245,7 +245,7 @@ async fn step(
         _ => Instant::now(),
     };
     *safe_since = Some((number, since));
-    if state.without_keys().is_empty() || since.elapsed() > RESEAL_DELAY {
+    if state.radiators_without_keys().is_empty() || since.elapsed() > RESEAL_DELAY {
         // Members wait for different times, so that normally only one does it.
         let before_me = state.keys.holders.iter().take_while(|id| **id != me).count();
         tokio::time::sleep(RETRY_DELAY * u32::try_from(before_me).unwrap_or(1)).await;

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::time::SystemTime;
 use thermidor_host::durable_file;
-use thermidor_host::folder_watch::{FolderWatch, POLL_EVERY};
+use thermidor_host::folder_watch::{FolderWatch, POLL_INTERVAL};
 
 /// The folder in which an identity with new keys is prepared.
 pub(crate) fn prepared_dir(data: &Path) -> PathBuf {
@@ -73,7 +73,7 @@ fn reload_on_change(
         if stamps(data) == seen {
             watch.wait()
         } else {
-            std::thread::sleep(POLL_EVERY)
+            std::thread::sleep(POLL_INTERVAL)
         }
         let Some(credentials) = credentials.upgrade() else { return };
 

@@ -20,8 +20,7 @@ impl Node {
 
     /// Records that a home's only voter runs and has its link. No majority acknowledges an only voter, so it calls this
     /// several times in each lease.
-    #[deprecated = "note_only_voter_connected=>record_only_voter_connected"]
-    pub fn note_only_voter_connected(&self, leadership: &Leadership) {
-        self.0.blackouts.lock().led(leadership.since_boottime_ns, boottime_ns(), true);
+    pub fn record_only_voter_connected(&self, leadership: &Leadership) {
+        self.0.blackouts.lock().record_leading(leadership.since_boottime_ns, boottime_ns(), true);
     }
 }

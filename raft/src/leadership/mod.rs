@@ -141,9 +141,9 @@ pub(crate) fn follow(
             let led_ns = led_at_ns(&metrics.borrow_watched(), &before, &now);
             if let Some(at_ns) = led_ns {
                 if now.voters.iter().any(|voter| stand_in.is_played(*voter)) {
-                    blackouts.lock().led_with_stand_in(now.since_boottime_ns, at_ns);
+                    blackouts.lock().record_leading_with_stand_in(now.since_boottime_ns, at_ns);
                 } else {
-                    blackouts.lock().led(now.since_boottime_ns, at_ns, now.is_only_voter());
+                    blackouts.lock().record_leading(now.since_boottime_ns, at_ns, now.is_only_voter());
                 }
             }
 

@@ -55,7 +55,7 @@ impl Node {
         // Messages from an earlier leader are refused, since a member's vote only grows.
         if leader_term >= self.leader_term() {
             self.0.last_append.record(leader_term, boottime_ns());
-            self.0.blackouts.lock().followed(boottime_ns());
+            self.0.blackouts.lock().record_following(boottime_ns());
         }
     }
 

@@ -99,8 +99,7 @@ pub(crate) fn handle_request(node: &Node, body: &[u8]) -> Result<Vec<u8>, Reques
 }
 
 /// Gets the token from the member that has the code. Tries these addresses one after another.
-#[deprecated = "token_of=>fetch_token"]
-pub async fn token_of(code: &str, addresses: &[SocketAddr]) -> Result<Token, CodeError> {
+pub async fn fetch_token(code: &str, addresses: &[SocketAddr]) -> Result<Token, CodeError> {
     let digits = digits(code)?;
     let tls = Arc::new(
         thermidor_tls::client(Arc::new(TrustAnyServer), None).map_err(identity::IdentityError::from)?,

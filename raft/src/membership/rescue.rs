@@ -149,7 +149,7 @@ pub async fn rescue(options: &RescueOptions) -> Result<RescueReport, RescueError
         was_only_voter: stored.membership.voter_ids().eq([me]),
     };
     Arc::make_mut(&mut stored.state).check_backups_after_rescue(at_ms, &survivor);
-    Arc::make_mut(&mut stored.state).note_rescued_replicas(&before, &survivor);
+    Arc::make_mut(&mut stored.state).record_rescued_replicas(&before, &survivor);
     let generation = stored.state.generation;
     make_only_member(&mut stored, me, vote.map_or(0, |vote| vote.leader_id.term));
 
@@ -200,7 +200,7 @@ fn report(before: &State, after: &State, survivor: &Survivor, uncertain: u64) ->
         generation: after.generation,
         held: held.map(ToString::to_string).collect(),
         may_be_stale: !survivor.heard_leader_lately,
-        later: gone.iter().filter_map(|id| before.may_have_later_writes(*id)).collect(),
+        later: gone.iter().filter_map(|id| before.possible_later_writes(*id)).collect(),
         gone: gone.iter().map(name_of).collect(),
         kept: kept.iter().map(name_of).collect(),
         uncertain,

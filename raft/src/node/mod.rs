@@ -169,7 +169,7 @@ impl Node {
     pub(crate) fn spawn_when_begun(&self, task: impl Future<Output = ()> + Send + 'static) {
         let node = self.clone();
         self.spawn(async move {
-            node.begun().await;
+            node.wait_until_begun().await;
             task.await;
         });
     }
@@ -234,8 +234,7 @@ impl Node {
     }
 
     /// A warning for as long as this machine has no address at which other members could reach it.
-    #[deprecated = "address_missing=>missing_address_warning"]
-    pub fn address_missing(&self) -> Option<String> {
+    pub fn missing_address_warning(&self) -> Option<String> {
         machine_address::missing_address_warning(self.address().ip())
     }
 

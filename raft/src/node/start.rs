@@ -50,8 +50,7 @@ pub struct StartOptions {
     /// The handlers for `call` and `call_leader`, by kind of request.
     pub handlers: BTreeMap<&'static str, Handler>,
     /// The number of log entries between two snapshots; 5000 by default.
-    #[deprecated = "snapshot_every=>snapshot_interval"]
-    pub snapshot_every: Option<u64>,
+    pub snapshot_interval: Option<u64>,
 }
 
 fn io(what: impl Into<String>) -> impl FnOnce(std::io::Error) -> StartError {
@@ -72,7 +71,7 @@ impl Node {
     }
 
     async fn start_on(thread: ConsensusThread, options: StartOptions) -> Result<Self, StartError> {
-        let StartOptions { data, listen, advertise, handlers, snapshot_every } = options;
+        let StartOptions { data, listen, advertise, handlers, snapshot_interval } = options;
         let started_ns = boottime_ns();
 
         rescue::finish(&data).map_err(io("can't finish an interrupted `thermidor rescue`"))?;
@@ -93,7 +92,7 @@ impl Node {
             Reserve::open(&data).map_err(io("can't open the disk space reserved for the home's log"))?;
         let (log, machine) = open_storage(&data, &reserve, identity.version).await?;
 
-        let entries_per_snapshot = snapshot_every.unwrap_or(SNAPSHOT_INTERVAL);
+        let entries_per_snapshot = snapshot_interval.unwrap_or(SNAPSHOT_INTERVAL);
         let timing = identity.own.timing;
         let config =
             config(identity.own.home.as_str(), &timing, entries_per_snapshot).map_err(StartError::Timing)?;

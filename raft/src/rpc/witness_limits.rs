@@ -27,7 +27,7 @@ pub(crate) fn may_propose(witness: NodeId, command: &Command) -> bool {
         | Command::PinKey { node, .. }
         | Command::HoldsKeys { node, .. }
         | Command::Off { node, .. }
-        | Command::NoteUpgrade { node, .. }
+        | Command::RecordUpgrade { node, .. }
         | Command::On { node }
         | Command::Leave { node } => *node == witness,
 
@@ -51,7 +51,7 @@ mod tests {
         assert!(!may_propose(3, &once(Command::Leave { node: 1 })));
         assert!(!may_propose(3, &Command::PinKey { node: 4, key: "its own".into() }));
         assert!(!may_propose(3, &once(Command::Invite { token_hash: "t".into(), expires_ms: 1 })));
-        let upgraded = |node| Command::NoteUpgrade { node, release: "0.3.0".into(), error: None };
+        let upgraded = |node| Command::RecordUpgrade { node, release: "0.3.0".into(), error: None };
         assert!(may_propose(3, &upgraded(3)) && !may_propose(3, &upgraded(1)));
         assert!(!may_propose(3, &thermidor_model::testing::marker("any event")));
 

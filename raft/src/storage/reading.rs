@@ -13,8 +13,7 @@ use thermidor_host::durable_file;
 use thermidor_model::State;
 
 /// The newest version with which the home has begun, as far as this disk knows.
-#[deprecated = "committed=>committed_version"]
-pub fn committed(data: &Path) -> io::Result<Version> {
+pub fn committed_version(data: &Path) -> io::Result<Version> {
     let dir = raft_dir(data);
     // The log is read first, because entries leave it only after a snapshot has them.
     let log = LogCopy::read(&dir)?;

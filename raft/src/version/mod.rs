@@ -4,7 +4,7 @@
 mod replay;
 pub(crate) mod trial;
 
-pub use crate::storage::reading::{committed, rehearse};
+pub use crate::storage::reading::{committed_version, rehearse};
 pub use replay::replay_main;
 pub use trial::Standing;
 

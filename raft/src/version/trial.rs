@@ -52,8 +52,7 @@ impl Node {
     }
 
     /// Waits for the end of the trial, if there is one.
-    #[deprecated = "begun=>wait_until_begun"]
-    pub async fn begun(&self) {
+    pub async fn wait_until_begun(&self) {
         // The wait can't fail, because this member has the sender.
         drop(self.0.has_begun.subscribe().wait_for(|has_begun| *has_begun).await);
     }

@@ -15,7 +15,7 @@ use thermidor_raft::storage::log_store::LogStore;
 use thermidor_raft::type_config::C;
 use thermidor_raft::{
     CallError, CodeError, InitOptions, JoinError, MembershipError, Node, ProposeError, RescueError,
-    RescueOptions, Reserve, init, token_of,
+    RescueOptions, Reserve, fetch_token, init,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -347,15 +347,18 @@ async fn refused_commands_change_nothing() {
 async fn a_join_code_gives_the_token_and_allows_few_guesses() {
     let home = new_home(None).await;
     let at = [home.node.address()];
-    assert!(matches!(token_of("1234-5678", &at).await, Err(CodeError::Unknown(_))), "nobody is invited");
+    assert!(matches!(fetch_token("1234-5678", &at).await, Err(CodeError::Unknown(_))), "nobody is invited");
     let token = home.node.invite(Duration::from_secs(60)).await.unwrap();
     let code = home.node.join_code().unwrap();
     let wrong = if code == "0000-0000" { "0000-0001" } else { "0000-0000" };
-    assert!(matches!(token_of(wrong, &at).await, Err(CodeError::Wrong)));
-    assert_eq!(token_of(&code.replace('-', " "), &at).await.unwrap(), token);
+    assert!(matches!(fetch_token(wrong, &at).await, Err(CodeError::Wrong)));
+    assert_eq!(fetch_token(&code.replace('-', " "), &at).await.unwrap(), token);
     for _ in 0..3 {
-        assert!(matches!(token_of(wrong, &at).await, Err(CodeError::Wrong)));
+        assert!(matches!(fetch_token(wrong, &at).await, Err(CodeError::Wrong)));
     }
     assert_eq!(home.node.join_code(), None);
-    assert!(matches!(token_of(&code, &at).await, Err(CodeError::Unknown(_))), "it was guessed at too often");
+    assert!(
+        matches!(fetch_token(&code, &at).await, Err(CodeError::Unknown(_))),
+        "it was guessed at too often"
+    );
 }

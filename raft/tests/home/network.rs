@@ -220,7 +220,7 @@ impl Relay {
 /// member may write at any moment, and which would replace that address.
 fn client_asking(machine: &Machine, member: NodeId, address: SocketAddr) -> HomeClient {
     let identity = Identity::load(&machine.data()).unwrap();
-    let client = HomeClient::of(Arc::new(identity), &machine.data()).unwrap();
+    let client = HomeClient::with_identity(Arc::new(identity), &machine.data()).unwrap();
     client.set_members(BTreeMap::from([(member, address)]));
     client
 }

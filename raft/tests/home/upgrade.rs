@@ -63,7 +63,7 @@ async fn a_trial_that_one_member_fails_changes_nothing() {
     assert!(matches!(leads.call(3, "echo", Bytes::new(), PATIENCE).await, Err(CallError::Failed(_))));
     for machine in &machines {
         assert!(!machine.node.has_begun());
-        assert_eq!(version::committed(&machine.data()).unwrap(), OLD);
+        assert_eq!(version::committed_version(&machine.data()).unwrap(), OLD);
     }
     assert_eq!(version::rehearse(&machines[0].data()).unwrap(), *before);
 
@@ -87,7 +87,7 @@ async fn after_the_begin_a_machine_can_join_and_none_can_go_back() {
     assert_eq!(events(&state(&machines[3].node)), ["before", "after"].map(String::from).into());
 
     let data = machines[2].data();
-    assert_eq!(version::committed(&data).unwrap(), NEW);
+    assert_eq!(version::committed_version(&data).unwrap(), NEW);
     machines[2].node.shutdown().await;
     VersionFile::remove(&data).unwrap();
     let options = StartOptions {
@@ -95,7 +95,7 @@ async fn after_the_begin_a_machine_can_join_and_none_can_go_back() {
         listen: any(),
         advertise: None,
         handlers: handlers("old"),
-        snapshot_every: None,
+        snapshot_interval: None,
     };
     let refusal = Node::start(options).await.err().unwrap();
     let cause = std::error::Error::source(&refusal).unwrap().to_string();
@@ -173,8 +173,9 @@ async fn crashes_at_the_begin_lose_nothing_and_leave_one_version() {
         tokio::time::sleep(Duration::from_millis(random.random_range(0..120))).await;
         futures::future::join_all(nodes(&machines).into_iter().map(Node::shutdown)).await;
 
-        let is_committed =
-            |machines: &[Machine]| machines.iter().any(|it| version::committed(&it.data()).unwrap() == next);
+        let is_committed = |machines: &[Machine]| {
+            machines.iter().any(|it| version::committed_version(&it.data()).unwrap() == next)
+        };
         if !is_committed(&machines) {
             machines = switch_all(machines, present, &[]).await;
             // An old leader may find the `Begin` in its log, and commit it.

@@ -146,7 +146,7 @@ impl Dialer {
 
 fn line_error_of(error: DialError) -> LineError {
     match error.refusal() {
-        Some(refused) => LineError::Refused(printable(&refused.why)),
+        Some(refused) => LineError::Refused(printable(&refused.reason)),
         None if error.0.iter().any(|(_, cause)| matches!(cause, ConnectError::Closed)) => LineError::Closed,
         None => LineError::Dial(error),
     }
@@ -183,16 +183,14 @@ impl HomeLine {
         }
     }
 
-    /// Waits until the gateway sends a frame about the client, which [`Self::hear_client`] then reads. It may be
+    /// Waits until the gateway sends a frame about the client, which [`Self::receive_go`] then reads. It may be
     /// cancelled.
-    #[deprecated = "wait_for_word=>wait_for_frame"]
-    pub async fn wait_for_word(&mut self) -> io::Result<()> {
+    pub async fn wait_for_frame(&mut self) -> io::Result<()> {
         frames::readable(&mut self.stream).await
     }
 
     /// Returns once the client has sent something. Fails if the gateway has taken the client elsewhere.
-    #[deprecated = "hear_client=>receive_go"]
-    pub async fn hear_client(&mut self) -> io::Result<()> {
+    pub async fn receive_go(&mut self) -> io::Result<()> {
         match frames::read(&mut self.stream).await? {
             FromGateway::Go if !self.has_go => self.has_go = true,
             _ => return Err(frames::out_of_turn()),
@@ -201,8 +199,7 @@ impl HomeLine {
     }
 
     /// Keeps the gateway from offering the client to another radiator for a moment.
-    #[deprecated = "say_reached=>report_reached"]
-    pub async fn say_reached(&mut self) -> io::Result<()> {
+    pub async fn report_reached(&mut self) -> io::Result<()> {
         frames::write(&mut self.stream, &FromHome::Reached).await
     }
 
@@ -210,7 +207,7 @@ impl HomeLine {
     pub async fn take_client(mut self, greeting: &[u8]) -> io::Result<TlsStream<TcpStream>> {
         frames::write_before(&mut self.stream, &FromHome::Ready, greeting).await?;
         if !self.has_go {
-            self.hear_client().await?;
+            self.receive_go().await?;
         }
         Ok(self.stream)
     }

@@ -15,8 +15,8 @@ use thermidor_host::clock::unix_ms;
 use thermidor_model::gateway::{Passage, SMTP_PORT, is_public, source_of};
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::VAULT_PORT;
-use thermidor_transport::pacer::pause;
-use thermidor_transport::{TransportKey, home_asked_for, set_socket_options};
+use thermidor_transport::pacer::sleep_unless_zero;
+use thermidor_transport::{TransportKey, requested_home, set_socket_options};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -125,7 +125,7 @@ impl Gateway {
     /// Passes a caller of the vault's port on, if its server name (SNI) asks for another home. Otherwise it returns
     /// the connection.
     pub fn pass_caller(&self, server_name: &str, caller: TcpStream) -> io::Result<Option<TcpStream>> {
-        let home = match home_asked_for(server_name) {
+        let home = match requested_home(server_name) {
             // The gateway's own vault must not answer in its place: a pairing would use up a code of the wrong home.
             Some(name) => Some(
                 self.find(|home| home.name.as_str() == name)
@@ -280,7 +280,7 @@ async fn copy_paced(
         if count == 0 {
             return to.shutdown().await;
         }
-        pause(delay(count)).await;
+        sleep_unless_zero(delay(count)).await;
         to.write_all(&chunk[..count]).await?;
         to.flush().await?;
         if count == chunk.len() {

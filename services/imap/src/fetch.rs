@@ -17,8 +17,7 @@ pub const GMAIL: &str = "X-GM-EXT-1";
 
 /// What is known of a message before it is fetched.
 #[derive(Debug, Default)]
-#[deprecated = "MessageFacts=>MessageMetadata"]
-pub struct MessageFacts {
+pub struct MessageMetadata {
     pub uid: u32,
     pub size: usize,
     pub flags: Vec<String>,
@@ -31,7 +30,7 @@ pub struct MessageFacts {
 #[derive(Default)]
 pub struct Unread {
     uids: VecDeque<u32>,
-    described: VecDeque<MessageFacts>,
+    described: VecDeque<MessageMetadata>,
     /// How many of the next messages are each a group of their own.
     singles: usize,
 }
@@ -66,7 +65,7 @@ impl ImapSession {
     }
 
     async fn search_uids(&mut self, uids: &str) -> Result<BTreeSet<u32>, ImapError> {
-        let results = self.ask(&format!("UID SEARCH UID {uids}")).await?.all("SEARCH")?;
+        let results = self.run_command(&format!("UID SEARCH UID {uids}")).await?.all("SEARCH")?;
         Ok(results.iter().flatten().filter_map(|uid| uid.text().parse().ok()).collect())
     }
 
@@ -86,7 +85,7 @@ impl ImapSession {
         let messages = self.examine(folder).await?.messages;
         for first in (1..=messages).step_by(UID_PAGE as usize) {
             let last = messages.min(first.saturating_add(UID_PAGE - 1));
-            let response = self.ask(&format!("FETCH {first}:{last} (UID)")).await;
+            let response = self.run_command(&format!("FETCH {first}:{last} (UID)")).await;
             let page = unless_refused(response.and_then(|response| response.all("FETCH")))?;
             if page.is_empty() {
                 break;
@@ -99,7 +98,7 @@ impl ImapSession {
     }
 
     /// The next messages that can be fetched together, by rising UID; none at the end of the folder.
-    pub async fn next_group(&mut self, unread: &mut Unread) -> Result<Vec<MessageFacts>, ImapError> {
+    pub async fn next_group(&mut self, unread: &mut Unread) -> Result<Vec<MessageMetadata>, ImapError> {
         if unread.described.is_empty() && !unread.uids.is_empty() {
             let count = if unread.singles > 0 { 1 } else { unread.uids.len().min(GROUP_MAX) };
             unread.singles = unread.singles.saturating_sub(1);
@@ -121,8 +120,8 @@ impl ImapSession {
 
     /// Fetches the metadata of messages. One damaged message can fail the command for all, so the others are then
     /// requested one by one.
-    async fn describe(&mut self, uids: &[u32]) -> Result<VecDeque<MessageFacts>, ImapError> {
-        let gmail = if self.can(GMAIL) { " X-GM-MSGID X-GM-LABELS" } else { "" };
+    async fn describe(&mut self, uids: &[u32]) -> Result<VecDeque<MessageMetadata>, ImapError> {
+        let gmail = if self.has_capability(GMAIL) { " X-GM-MSGID X-GM-LABELS" } else { "" };
         let items = format!("FLAGS INTERNALDATE RFC822.SIZE{gmail}");
         let mut fetched = unless_refused(self.fetch(uids, &items).await)?;
 
@@ -137,7 +136,7 @@ impl ImapSession {
             let list = |name: &str| -> Vec<String> {
                 fields.field(name).into_iter().flat_map(ImapValue::items).map(ImapValue::text).collect()
             };
-            described.push_back(MessageFacts {
+            described.push_back(MessageMetadata {
                 uid,
                 size: text("RFC822.SIZE").and_then(|size| size.parse().ok()).unwrap_or(GROUP_BYTES_MAX),
                 flags: list("FLAGS"),
@@ -150,7 +149,7 @@ impl ImapSession {
     }
 
     /// The texts of the messages that are not too large and that the server hands out, by UID.
-    pub async fn bodies(&mut self, of: &[&MessageFacts]) -> Result<BTreeMap<u32, Vec<u8>>, ImapError> {
+    pub async fn bodies(&mut self, of: &[&MessageMetadata]) -> Result<BTreeMap<u32, Vec<u8>>, ImapError> {
         let uids: Vec<u32> =
             of.iter().filter(|facts| facts.size <= MESSAGE_MAX).map(|facts| facts.uid).collect();
         let fetched = self.fetch(&uids, "BODY.PEEK[]").await?;
@@ -174,7 +173,7 @@ impl ImapSession {
         }
 
         let set = uids.iter().map(u32::to_string).collect::<Vec<_>>().join(",");
-        let response = self.ask(&format!("UID FETCH {set} (UID {items})")).await?;
+        let response = self.run_command(&format!("UID FETCH {set} (UID {items})")).await?;
         for fields in response.all("FETCH")?.into_iter().flatten() {
             let uid = fields.number("UID");
             if let (Some(uid), ImapValue::List(fields)) = (uid, fields) {

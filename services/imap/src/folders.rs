@@ -1,7 +1,7 @@
 //! The commands that list an account's folders, and say what is in one.
 
 use super::response::{ImapResponse, ImapValue};
-use super::session::{ImapAnswer, ImapError, ImapSession, quoted};
+use super::session::{CommandOutput, ImapError, ImapSession, quoted};
 
 #[derive(Debug, Clone)]
 pub struct ListedFolder {
@@ -32,21 +32,22 @@ impl ListedFolder {
 impl ImapSession {
     /// The folders that can be opened.
     pub async fn folders(&mut self) -> Result<Vec<ListedFolder>, ImapError> {
-        selectable(self.ask("LIST \"\" \"*\"").await?)
+        selectable(self.run_command("LIST \"\" \"*\"").await?)
     }
 
     /// What the names of the person's own folders begin with, such as `INBOX.`.
     pub async fn folder_prefix(&mut self) -> Result<String, ImapError> {
-        if !self.can("NAMESPACE") {
+        if !self.has_capability("NAMESPACE") {
             return Ok(String::new());
         }
-        let kinds = self.ask("NAMESPACE").await?.all("NAMESPACE")?.concat();
+        let kinds = self.run_command("NAMESPACE").await?.all("NAMESPACE")?.concat();
         let prefix = kinds.first().and_then(|personal| personal.items().first()?.items().first());
         Ok(prefix.map(ImapValue::text).unwrap_or_default())
     }
 
     pub async fn status(&mut self, folder: &str) -> Result<FolderExtent, ImapError> {
-        let answer = self.ask(&format!("STATUS {} (MESSAGES UIDNEXT UIDVALIDITY)", quoted(folder))).await?;
+        let answer =
+            self.run_command(&format!("STATUS {} (MESSAGES UIDNEXT UIDVALIDITY)", quoted(folder))).await?;
         let status = answer.all("STATUS")?.concat().pop().and_then(|fields| {
             Some(FolderExtent {
                 uid_validity: fields.number("UIDVALIDITY")?,
@@ -59,7 +60,7 @@ impl ImapSession {
 
     /// Opens a folder for reading.
     pub async fn examine(&mut self, folder: &str) -> Result<OpenedFolder, ImapError> {
-        let answer = self.ask(&format!("EXAMINE {}", quoted(folder))).await?;
+        let answer = self.run_command(&format!("EXAMINE {}", quoted(folder))).await?;
         let validity = answer.responses.iter().find_map(|response| response.code("UIDVALIDITY"));
         match (validity, answer.responses.iter().rev().find_map(ImapResponse::exists)) {
             (Some(uid_validity), Some(messages)) => Ok(OpenedFolder { uid_validity, messages }),
@@ -69,7 +70,7 @@ impl ImapSession {
 }
 
 /// The folders in a response to LIST that can be opened.
-fn selectable(answer: ImapAnswer) -> Result<Vec<ListedFolder>, ImapError> {
+fn selectable(answer: CommandOutput) -> Result<Vec<ListedFolder>, ImapError> {
     let mut folders = Vec::new();
     for values in answer.all("LIST")? {
         let [attributes, separator, name, ..] = values.as_slice() else {
@@ -98,7 +99,7 @@ mod tests {
 
     fn names(lines: &[&str]) -> Result<Vec<String>, ImapError> {
         let answer =
-            ImapAnswer { responses: lines.iter().copied().map(response).collect(), done: "OK".into() };
+            CommandOutput { responses: lines.iter().copied().map(response).collect(), done: "OK".into() };
         Ok(selectable(answer)?.into_iter().map(|folder| folder.name).collect())
     }
 

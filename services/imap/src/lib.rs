@@ -26,4 +26,6 @@ pub mod response;
 mod session;
 
 pub use folders::{FolderExtent, ListedFolder, OpenedFolder};
-pub use session::{AuthorityError, ImapAnswer, ImapError, ImapSession, MESSAGE_MAX, client_config, quoted};
+pub use session::{
+    AuthorityError, CommandOutput, ImapError, ImapSession, MESSAGE_MAX, client_config, quoted,
+};

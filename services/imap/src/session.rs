@@ -73,14 +73,13 @@ impl From<AuthorityError> for ImapError {
 
 /// All that the server has sent for a command that succeeded.
 #[derive(Debug)]
-#[deprecated = "ImapAnswer=>CommandOutput"]
-pub struct ImapAnswer {
+pub struct CommandOutput {
     pub responses: Vec<ImapResponse>,
     /// The last line, without its tag.
     pub done: String,
 }
 
-impl ImapAnswer {
+impl CommandOutput {
     /// The values that follow the word `kind` in each response of that kind.
     pub fn all(self, kind: &str) -> Result<Vec<Vec<ImapValue>>, ImapError> {
         let mut results = Vec::new();
@@ -176,15 +175,15 @@ impl ImapSession {
     }
 
     pub fn takes_only_oauth(&self) -> bool {
-        let has_oauth = self.can("AUTH=XOAUTH2") || self.can("AUTH=OAUTHBEARER");
-        has_oauth && self.can("LOGINDISABLED") && !self.can("AUTH=PLAIN")
+        let has_oauth = self.has_capability("AUTH=XOAUTH2") || self.has_capability("AUTH=OAUTHBEARER");
+        has_oauth && self.has_capability("LOGINDISABLED") && !self.has_capability("AUTH=PLAIN")
     }
 
     pub async fn log_in(&mut self, user: &str, password: &str) -> Result<(), ImapError> {
         let is_plain = |text: &str| text.bytes().all(|byte| (b' '..=b'~').contains(&byte));
-        if is_plain(user) && is_plain(password) && !self.can("LOGINDISABLED") {
-            self.ask(&format!("LOGIN {} {}", quoted(user), quoted(password))).await?;
-        } else if self.can("AUTH=PLAIN") {
+        if is_plain(user) && is_plain(password) && !self.has_capability("LOGINDISABLED") {
+            self.run_command(&format!("LOGIN {} {}", quoted(user), quoted(password))).await?;
+        } else if self.has_capability("AUTH=PLAIN") {
             let login = STANDARD.encode(format!("\0{user}\0{password}"));
             self.exchange("AUTHENTICATE PLAIN", &[(login.as_bytes(), "")]).await?;
         } else if self.takes_only_oauth() {
@@ -198,22 +197,21 @@ impl ImapSession {
 
     /// Says goodbye, so that the server does not count the connection against the next one.
     pub async fn log_out(mut self) {
-        let _all_is_done = tokio::time::timeout(Duration::from_secs(2), self.ask("LOGOUT")).await;
+        let _all_is_done = tokio::time::timeout(Duration::from_secs(2), self.run_command("LOGOUT")).await;
     }
 
-    #[deprecated = "can=>has_capability"]
-    pub fn can(&self, capability: &str) -> bool {
+    pub fn has_capability(&self, capability: &str) -> bool {
         self.capabilities.iter().any(|known| known.is(capability))
     }
 
-    #[deprecated = "ask=>run_command"]
-    pub async fn ask(&mut self, command: &str) -> Result<ImapAnswer, ImapError> {
+    pub async fn run_command(&mut self, command: &str) -> Result<CommandOutput, ImapError> {
         self.exchange(command, &[]).await
     }
 
     /// The UIDs of the open folder's messages whose header field contains a text.
     pub async fn search(&mut self, field: &str, text: &str) -> Result<Vec<u32>, ImapError> {
-        let answer = self.ask(&format!("UID SEARCH HEADER {} {}", quoted(field), quoted(text))).await?;
+        let answer =
+            self.run_command(&format!("UID SEARCH HEADER {} {}", quoted(field), quoted(text))).await?;
         Ok(answer.all("SEARCH")?.concat().iter().filter_map(|uid| uid.text().parse().ok()).collect())
     }
 
@@ -225,7 +223,7 @@ impl ImapSession {
         &mut self,
         folder: &str,
         messages: &[(String, &[u8])],
-    ) -> Result<ImapAnswer, ImapError> {
+    ) -> Result<CommandOutput, ImapError> {
         let heads: Vec<String> =
             messages.iter().map(|(arguments, bytes)| format!(" {arguments}{{{}}}", bytes.len())).collect();
         let head = |index: usize| heads.get(index).map_or("", String::as_str);
@@ -236,13 +234,17 @@ impl ImapSession {
     }
 
     async fn refresh_capabilities(&mut self) -> Result<(), ImapError> {
-        self.capabilities = self.ask("CAPABILITY").await?.all("CAPABILITY")?.concat();
+        self.capabilities = self.run_command("CAPABILITY").await?.all("CAPABILITY")?.concat();
         Ok(())
     }
 
     /// Each time the server asks for more, it gets the next of `rest`: bytes, and what follows them in their line.
     /// Errors never contain the command, which may have a password.
-    async fn exchange(&mut self, command: &str, mut rest: &[(&[u8], &str)]) -> Result<ImapAnswer, ImapError> {
+    async fn exchange(
+        &mut self,
+        command: &str,
+        mut rest: &[(&[u8], &str)],
+    ) -> Result<CommandOutput, ImapError> {
         self.tag += 1;
         let tag = format!("t{} ", self.tag);
         self.send(tag.as_bytes(), command).await.map_err(|e| self.broken(&e))?;
@@ -255,7 +257,7 @@ impl ImapSession {
             if let Some(done) = response.text.strip_prefix(tag.as_bytes()) {
                 let done = String::from_utf8_lossy(done).into_owned();
                 if done.get(..2).is_some_and(|word| word.eq_ignore_ascii_case("OK")) {
-                    return Ok(ImapAnswer { responses, done });
+                    return Ok(CommandOutput { responses, done });
                 }
                 return Err(self.refusal(&done, ImapError::Refused));
             } else if response.text.starts_with(b"* BYE") {
@@ -400,7 +402,7 @@ mod tests {
     fn the_values_of_all_responses_count_towards_one_limit() {
         let text = format!("* SEARCH {}", "()".repeat(VALUES_MAX / 2));
         let half = || ImapResponse { text: text.as_str().into(), literals: Vec::new() };
-        let is_read = |responses| ImapAnswer { responses, done: String::new() }.all("SEARCH").is_ok();
+        let is_read = |responses| CommandOutput { responses, done: String::new() }.all("SEARCH").is_ok();
         assert!(is_read(vec![half()]) && !is_read(vec![half(), half()]));
     }
 

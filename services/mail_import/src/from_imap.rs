@@ -5,7 +5,7 @@ use super::folder_name::{self, INBOX};
 use super::ledger::LedgerMark;
 use super::message::{OldMessage, TOO_LARGE, imap_date, is_stand_in, left_behind};
 use super::own_mailbox::{MailboxAccess, OwnMailbox};
-use thermidor_imap::fetch::{GMAIL, MessageFacts, Unread, unless_refused};
+use thermidor_imap::fetch::{GMAIL, MessageMetadata, Unread, unless_refused};
 use thermidor_imap::response::printable;
 use thermidor_imap::{FolderExtent, ImapSession, ListedFolder, MESSAGE_MAX};
 use thermidor_model::mail::imports::{FolderPosition, ImportCounts, ImportProgress, NAMED_MAX};
@@ -127,7 +127,8 @@ impl ImapCopy {
             return Ok(false);
         }
 
-        let wanted: Vec<&MessageFacts> = group.iter().filter(|metadata| !self.is_known(metadata)).collect();
+        let wanted: Vec<&MessageMetadata> =
+            group.iter().filter(|metadata| !self.is_known(metadata)).collect();
         let mut bodies = unless_refused(counting_failures(self.source.bodies(&wanted).await, position))?;
         bodies.retain(|_, bytes| !is_stand_in(bytes));
         let mut uids = Vec::new();
@@ -201,11 +202,11 @@ impl ImapCopy {
 
     /// Whether a message was copied under another of its labels. Gmail shows it under each, and limits how much is
     /// fetched in a day.
-    fn is_known(&self, metadata: &MessageFacts) -> bool {
+    fn is_known(&self, metadata: &MessageMetadata) -> bool {
         gmail_mark(metadata).is_some_and(|mark| self.own.ledger.has(mark))
     }
 
-    fn record_gmail_mark(&mut self, metadata: &MessageFacts) {
+    fn record_gmail_mark(&mut self, metadata: &MessageMetadata) {
         if let Some(mark) = gmail_mark(metadata) {
             self.own.ledger.add(mark);
         }
@@ -213,13 +214,13 @@ impl ImapCopy {
 
     /// The round for a folder's marks, or `None` where one message is shown in several folders.
     fn round_in(&self, folder: &SourceFolder) -> Option<String> {
-        (!folder.is_view && !self.source.can(GMAIL)).then(|| self.round.clone())
+        (!folder.is_view && !self.source.has_capability(GMAIL)).then(|| self.round.clone())
     }
 
     async fn copy_message(
         &mut self,
         folder: &SourceFolder,
-        metadata: &MessageFacts,
+        metadata: &MessageMetadata,
         body: Option<Vec<u8>>,
         position: &mut FolderPosition,
         counts: &mut ImportCounts,
@@ -271,7 +272,7 @@ impl ImapCopy {
     }
 }
 
-fn old_message(folder: &SourceFolder, metadata: &MessageFacts, bytes: Vec<u8>) -> OldMessage {
+fn old_message(folder: &SourceFolder, metadata: &MessageMetadata, bytes: Vec<u8>) -> OldMessage {
     OldMessage {
         folder: folder.target.clone(),
         flags: flags(metadata),
@@ -286,7 +287,7 @@ fn location(folder: &SourceFolder, uid: u32) -> String {
 }
 
 /// The labels that a person has made at Gmail become keywords.
-fn flags(metadata: &MessageFacts) -> Vec<String> {
+fn flags(metadata: &MessageMetadata) -> Vec<String> {
     let labels = metadata.gmail_labels.iter().filter(|label| !label.starts_with('\\'));
     metadata.flags.iter().chain(labels).cloned().collect()
 }
@@ -295,7 +296,7 @@ fn step_mark(step: u64) -> LedgerMark {
     LedgerMark::new("step", &step.to_be_bytes(), "")
 }
 
-fn gmail_mark(metadata: &MessageFacts) -> Option<LedgerMark> {
+fn gmail_mark(metadata: &MessageMetadata) -> Option<LedgerMark> {
     Some(LedgerMark::new("gmail", metadata.gmail_id.as_ref()?.as_bytes(), &metadata.size.to_string()))
 }
 
@@ -344,7 +345,7 @@ async fn source_folders(
     if !listed.iter().any(|folder| folder.name.eq_ignore_ascii_case(INBOX)) {
         listed.push(ListedFolder { name: INBOX.into(), separator: None, attributes: Vec::new() });
     }
-    if source.can(GMAIL) && !listed.iter().any(|folder| folder.has("\\all")) {
+    if source.has_capability(GMAIL) && !listed.iter().any(|folder| folder.has("\\all")) {
         leave_folder(
             counts,
             "All Mail",
@@ -385,7 +386,7 @@ async fn extent(
 
     let all = before.messages.min(status.messages);
     let shown = opened.messages.min(status.last_uid);
-    let cuts: &[u32] = if source.can(GMAIL) { &GMAIL_CUTS } else { &OTHER_CUTS };
+    let cuts: &[u32] = if source.has_capability(GMAIL) { &GMAIL_CUTS } else { &OTHER_CUTS };
     if shown < all {
         leave_folder(
             &mut progress.counts,

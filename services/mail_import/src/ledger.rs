@@ -41,7 +41,7 @@ impl ImportLedger {
     pub async fn read(mut session: ImapSession, account: &str) -> Result<Self, ImportError> {
         let folder = folder_of(account);
         // The folder may be there already. If it is not and can't be made, the next command fails.
-        unless_refused(session.ask(&format!("CREATE {folder}")).await.map(drop))?;
+        unless_refused(session.run_command(&format!("CREATE {folder}")).await.map(drop))?;
         session.examine(&folder).await?;
         let mut unread = session.unread(0, u32::MAX - 1).await?;
 
@@ -74,7 +74,7 @@ impl ImportLedger {
     pub async fn delete(mut session: ImapSession, account: &str) -> Result<(), ImportError> {
         let folder = folder_of(account);
         if session.folders().await?.iter().any(|listed| listed.name == folder) {
-            session.ask(&format!("DELETE {folder}")).await?;
+            session.run_command(&format!("DELETE {folder}")).await?;
         }
         Ok(())
     }
@@ -92,7 +92,7 @@ impl ImportLedger {
         for command in
             ["UNSELECT".to_owned(), format!("DELETE {}", self.folder), format!("CREATE {}", self.folder)]
         {
-            self.session.ask(&command).await?;
+            self.session.run_command(&command).await?;
         }
 
         self.marks.clear();

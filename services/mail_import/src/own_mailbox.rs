@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use thermidor_imap::fetch::unless_refused;
-use thermidor_imap::{FolderExtent, ImapAnswer, ImapSession, client_config, quoted};
+use thermidor_imap::{CommandOutput, FolderExtent, ImapSession, client_config, quoted};
 use thermidor_model::mail::imports::ImportCounts;
 use thermidor_model::spec::PROBE_ACCOUNT;
 
@@ -117,7 +117,7 @@ impl OwnMailbox {
 
         self.ledger.set_marked_until(folder, status.uid_validity, status.last_uid);
         // A session ends when somebody deletes its open folder.
-        self.session.ask("UNSELECT").await.map(drop)
+        self.session.run_command("UNSELECT").await.map(drop)
     }
 
     /// Makes a folder, unless an import has made it before.
@@ -132,8 +132,8 @@ impl OwnMailbox {
     }
 
     async fn make_folder(&mut self, folder: &str) -> Result<(), ImportError> {
-        match self.session.ask(&format!("CREATE {}", quoted(folder))).await {
-            Ok(_) => self.session.ask(&format!("SUBSCRIBE {}", quoted(folder))).await.map(drop),
+        match self.session.run_command(&format!("CREATE {}", quoted(folder))).await {
+            Ok(_) => self.session.run_command(&format!("SUBSCRIBE {}", quoted(folder))).await.map(drop),
             Err(ImportError::Refused(reason)) if reason.contains("[ALREADYEXISTS]") => Ok(()),
             Err(e) => Err(e),
         }
@@ -288,7 +288,8 @@ impl OwnMailbox {
 
     /// Whether a tenth of the quota is free, and yet too little for this message.
     async fn is_too_large_for_quota(&mut self, bytes: usize) -> Result<bool, ImportError> {
-        let answer = self.session.ask("GETQUOTAROOT INBOX").await.and_then(|answer| answer.all("QUOTA"));
+        let answer =
+            self.session.run_command("GETQUOTAROOT INBOX").await.and_then(|answer| answer.all("QUOTA"));
         Ok(unless_refused(answer)?.iter().flatten().any(|resources| match resources.items() {
             [name, used, limit, ..] if name.is("STORAGE") => {
                 let used_kib = used.text().parse::<u64>().unwrap_or(0);
@@ -302,7 +303,7 @@ impl OwnMailbox {
 }
 
 /// UIDVALIDITY, and the first and last UID of the messages that were stored, if there is no other between them.
-fn appended_as(answer: &ImapAnswer) -> Option<(u32, u32, u32)> {
+fn appended_as(answer: &CommandOutput) -> Option<(u32, u32, u32)> {
     let (validity, uids) = answer.done.split_once("[APPENDUID ")?.1.split_once(']')?.0.split_once(' ')?;
     let (first, last) = uids.split_once(':').unwrap_or((uids, uids));
     Some((validity.parse().ok()?, first.parse().ok()?, last.parse().ok()?))
@@ -315,7 +316,10 @@ mod tests {
     #[test]
     fn only_uids_without_a_gap_count_as_marked() {
         let read = |uids: &str| {
-            appended_as(&ImapAnswer { responses: Vec::new(), done: format!("OK [APPENDUID 7 {uids}] Done") })
+            appended_as(&CommandOutput {
+                responses: Vec::new(),
+                done: format!("OK [APPENDUID 7 {uids}] Done"),
+            })
         };
         assert_eq!(read("3"), Some((7, 3, 3)));
         assert_eq!(read("101:200"), Some((7, 101, 200)));

@@ -72,12 +72,11 @@ const fn mask(prefix: u8) -> u32 {
 /// A subnet for this bridge that overlaps none of those in use. The search begins at a place that the name gives, so a
 /// service usually has the same addresses on every radiator.
 pub fn free_subnet(bridge: &str, used: &[Subnet]) -> Option<Subnet> {
-    free_subnet_of(SERVICE_PREFIX, bridge, used)
+    free_subnet_with_prefix(SERVICE_PREFIX, bridge, used)
 }
 
 /// Like [`free_subnet`], with a prefix of this length.
-#[deprecated = "free_subnet_of=>free_subnet_with_prefix"]
-pub fn free_subnet_of(prefix: u8, bridge: &str, used: &[Subnet]) -> Option<Subnet> {
+pub fn free_subnet_with_prefix(prefix: u8, bridge: &str, used: &[Subnet]) -> Option<Subnet> {
     let in_pool = 1u32 << prefix.checked_sub(POOL_PREFIX)?;
     let hash = *blake3::hash(bridge.as_bytes()).as_bytes();
     let begin = u32::from(u16::from_be_bytes([hash[0], hash[1]]));

@@ -157,7 +157,7 @@ fn invalid_addresses_are_reported_and_the_radiators_own_one_is_never_removed() {
         ] {
             let mut keeper = AddressController::start(floating(address, prefix), Some(1)).unwrap();
             let kept = tokio::time::timeout(PATIENCE, keeper.changed()).await.unwrap().unwrap();
-            assert!(matches!(&kept, AddressStatus::Trouble(text) if text.contains(why)), "{kept:?}");
+            assert!(matches!(&kept, AddressStatus::Failed(text) if text.contains(why)), "{kept:?}");
         }
         for own in ["10.99.0.2", "10.99.0.3", "2001:db8::3"] {
             assert!(!Netlink::open().unwrap().remove(own.parse().unwrap()).await.unwrap());
@@ -168,7 +168,7 @@ fn invalid_addresses_are_reported_and_the_radiators_own_one_is_never_removed() {
         becomes(&mut keeper, AddressStatus::There).await;
         ip("link set ing0 down");
         ip("addr flush dev ing0");
-        let lost = async { while !matches!(keeper.changed().await, Some(AddressStatus::Trouble(_))) {} };
+        let lost = async { while !matches!(keeper.changed().await, Some(AddressStatus::Failed(_))) {} };
         tokio::time::timeout(PATIENCE, lost).await.unwrap();
         ip("addr add 10.99.0.2/24 dev ing0");
         ip("link set ing0 up");

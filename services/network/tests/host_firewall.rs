@@ -63,7 +63,10 @@ fn closes(script: &str, expected: &[u16]) {
         let closed = BTreeSet::from_iter(expected.iter().copied());
         assert_eq!([by_kernel(), by_reader()], [closed.clone(), closed.clone()]);
         follow(
-            &HostFirewall::read().closed_by(&arrival(expected[0])).unwrap().opening(Protocol::Tcp, &closed),
+            &HostFirewall::read()
+                .closed_by(&arrival(expected[0]))
+                .unwrap()
+                .advice_for_ports(Protocol::Tcp, &closed),
         );
         assert_eq!([by_kernel(), by_reader()], [BTreeSet::new(), BTreeSet::new()]);
     });
@@ -135,8 +138,8 @@ fn the_advice_for_containers_and_for_many_udp_ports_works() {
     for script in ["iptables -P INPUT DROP", &drops] {
         with_rules(script, || {
             let frontend: Frontend = HostFirewall::read().closed_by(&of_container).unwrap().clone();
-            follow(&frontend.opening_for_containers().unwrap());
-            follow(&frontend.opening(Protocol::Udp, &ports));
+            follow(&frontend.advice_for_containers().unwrap());
+            follow(&frontend.advice_for_ports(Protocol::Udp, &ports));
             let firewall = HostFirewall::read();
             assert_eq!(firewall.closed_by(&of_container), None);
             assert!(ports.iter().all(|port| firewall.closed_by(&by_udp(port)).is_none()));
@@ -161,7 +164,7 @@ fn an_output_chain_that_drops_keeps_this_machine_from_its_containers() {
             let closed_by =
                 |port| HostFirewall::read().way_in_closed_by(container, Protocol::Udp, port).cloned();
             assert_eq!((is_sent(53), closed_by(53), is_sent(80)), (true, None, false));
-            follow(&closed_by(80).unwrap().opening_way_in().unwrap());
+            follow(&closed_by(80).unwrap().advice_for_way_in().unwrap());
             assert_eq!((is_sent(80), closed_by(80)), (true, None));
         });
     }
@@ -170,7 +173,8 @@ fn an_output_chain_that_drops_keeps_this_machine_from_its_containers() {
 #[test]
 fn the_advice_for_the_next_boot_leaves_a_file_that_loads() {
     let rules = nftables("chain input { type filter hook input priority 0; policy drop; }");
-    let advice = Frontend::Nftables { chain: "inet wall input".into() }.opening(Protocol::Tcp, &[80].into());
+    let advice =
+        Frontend::Nftables { chain: "inet wall input".into() }.advice_for_ports(Protocol::Tcp, &[80].into());
     let appended = rules.replace("\nEND", &format!("\n{}\nEND", advice.split('\'').nth(1).unwrap()));
     closes(&appended, &[22, 25, 53, 8005, 8080]);
 }
@@ -205,7 +209,7 @@ fn a_forward_chain_that_drops_closes_the_way_out_unless_the_engine_has_its_rules
     let by_hand = "chain through {
         type filter hook forward priority 0; policy drop; iifname docker0 accept; oifname docker0 accept; }";
     with_rules(&nftables(by_hand), || {
-        follow(&closed_by().unwrap().opening_way_out().unwrap());
+        follow(&closed_by().unwrap().advice_for_way_out().unwrap());
         assert_eq!(closed_by(), None);
     });
     with_rules(&nftables(&by_hand.replace("oifname docker0", "oifname br-lan")), || {

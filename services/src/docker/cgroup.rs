@@ -4,7 +4,7 @@
 use rustix::process::Pid;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
-use thermidor_host::cgroup::{Membership, is_container, processes, whole};
+use thermidor_host::cgroup::{Membership, app_group_or_self, is_container, processes};
 use thermidor_host::durable_file::read_if_there;
 
 /// A container's control group on this machine. It stays valid while the container runs, even if its first process
@@ -33,7 +33,7 @@ pub fn cgroup_of(pid: u32) -> io::Result<Cgroup> {
 
 fn container_group(mut groups: Vec<Membership>, root: &Path) -> Option<Cgroup> {
     groups.retain(|group| is_container(&group.path));
-    let path = |group: &Membership| whole(Path::new(&group.path)).to_owned();
+    let path = |group: &Membership| app_group_or_self(Path::new(&group.path)).to_owned();
     let with = |controller: &str| groups.iter().find(|group| group.has(controller));
 
     if let (Some(freezer), Some(cpuacct)) = (with("freezer"), with("cpuacct")) {

@@ -152,11 +152,11 @@ impl Engine {
         named: BTreeSet<String>,
     ) -> Result<ComposeProject, EngineError> {
         let client = self.client().await?;
-        let timeout = self.config.limits.act;
+        let timeout = self.config.limits.action;
         let what = format!("describe the Compose project {name}");
         let options = ListContainersOptionsBuilder::default().all(true).build();
         let list = || client.list_containers(Some(options.clone()));
-        let listed = self.ask_about_containers(&what, timeout, list).await?;
+        let listed = self.query_containers(&what, timeout, list).await?;
 
         let labelled = |label: &str, wanted: &Path| -> Vec<String> {
             let ids = listed.iter().filter_map(|container| {
@@ -176,7 +176,7 @@ impl Engine {
         let mut project = neighbours(&listed, &ids);
         for id in ids {
             let inspect = || client.inspect_container(&id, None::<InspectContainerOptions>);
-            match self.ask_about_containers(&what, timeout, inspect).await {
+            match self.query_containers(&what, timeout, inspect).await {
                 Err(e) if e.is_status(404) => {}
                 found => project.containers.push(describe_container(id, found?)),
             }
@@ -211,7 +211,7 @@ impl Engine {
         }
 
         for name in named {
-            match self.call(what, self.config.limits.act, client.inspect_volume(&name)).await {
+            match self.call(what, self.config.limits.action, client.inspect_volume(&name)).await {
                 Err(e) if e.is_status(404) => {}
                 found => {
                     let volume = found?;
@@ -260,7 +260,7 @@ impl Engine {
         let client = self.client().await?;
         let seconds = i32::try_from(container.stop_grace_s).unwrap_or(i32::MAX);
         let options = StopContainerOptionsBuilder::default().t(seconds).build();
-        let timeout = self.config.limits.act + Duration::from_secs(container.stop_grace_s);
+        let timeout = self.config.limits.action + Duration::from_secs(container.stop_grace_s);
         let stopping = client.stop_container(&container.id, Some(options));
         let stopped = self.call(&format!("stop {}", container.name), timeout, stopping).await;
         ignore_statuses(stopped.map(drop), &[304, 404])
@@ -274,7 +274,7 @@ impl Engine {
     pub async fn remove_project_network(&self, name: &str) -> Result<(), EngineError> {
         let client = self.client().await?;
         let what = format!("remove the network {name}");
-        self.call(&what, self.config.limits.act, client.remove_network(name)).await
+        self.call(&what, self.config.limits.action, client.remove_network(name)).await
     }
 
     /// Keeps a container from starting with the engine.
@@ -283,7 +283,7 @@ impl Engine {
         let never = RestartPolicy { name: Some(RestartPolicyNameEnum::NO), maximum_retry_count: None };
         let body = ContainerUpdateBody { restart_policy: Some(never), ..Default::default() };
         let what = format!("turn off the restart policy of {}", container.name);
-        self.call(&what, self.config.limits.act, client.update_container(&container.id, body)).await
+        self.call(&what, self.config.limits.action, client.update_container(&container.id, body)).await
     }
 }
 

@@ -140,7 +140,7 @@ impl Engine {
         let client = self.client().await?;
         let options = RenameContainerOptionsBuilder::default().name(&self.container(service)).build();
         let renamed = client.rename_container(&successor, options);
-        self.call(&format!("rename {successor}"), self.config.limits.act, renamed).await?;
+        self.call(&format!("rename {successor}"), self.config.limits.action, renamed).await?;
         self.find(service).await
     }
 
@@ -195,7 +195,7 @@ impl Engine {
         let client = self.client().await?;
         let options = CreateContainerOptionsBuilder::default().name(name).build();
         let created = client.create_container(Some(options), body);
-        self.call(&format!("create {name}"), self.config.limits.act, created).await
+        self.call(&format!("create {name}"), self.config.limits.action, created).await
     }
 }
 

@@ -20,7 +20,7 @@ pub(super) struct Epochs {
 
 impl Epochs {
     pub(super) fn open(folder: &Path) -> Result<Self, EngineError> {
-        fs::create_dir_all(folder).map_err(|e| files("create", folder, e))?;
+        fs::create_dir_all(folder).map_err(|e| file_error("create", folder, e))?;
         Ok(Self { folder: Arc::new(folder.to_owned()), prefix: "" })
     }
 
@@ -42,7 +42,7 @@ impl Epochs {
     ) -> Result<(), EngineError> {
         let path = self.path(service.as_str());
         let text = format!("1 {epoch} {container}\n");
-        write_atomic(&path, text.as_bytes()).map_err(|e| files("write", &path, e))
+        write_atomic(&path, text.as_bytes()).map_err(|e| file_error("write", &path, e))
     }
 
     /// The epoch in which a container was last started. 0 means unknown, which counts as older than any.
@@ -58,13 +58,12 @@ impl Epochs {
     /// Deletes the record of a removed container.
     pub(super) fn forget(&self, service: &ServiceName) -> Result<(), EngineError> {
         let path = self.path(service.as_str());
-        remove_if_there(&path).map(drop).map_err(|e| files("remove", &path, e))
+        remove_if_there(&path).map(drop).map_err(|e| file_error("remove", &path, e))
     }
 }
 
 /// The error of an operation on one of the radiator's own files.
-#[deprecated = "files=>file_error"]
-pub(super) fn files(verb: &str, path: &Path, source: io::Error) -> EngineError {
+pub(super) fn file_error(verb: &str, path: &Path, source: io::Error) -> EngineError {
     EngineError::Files { what: format!("can't {verb} {}", path.display()), source }
 }
 

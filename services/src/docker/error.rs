@@ -4,7 +4,7 @@ use std::time::Duration;
 use thermidor_host::error_chain::chain_without_repeats;
 use thermidor_model::ServiceName;
 use thermidor_model::failure::{Failure, FailureKind};
-use thermidor_model::host_needs::lack_words;
+use thermidor_model::host_needs::lack_message;
 
 /// Why a call to the container engine failed.
 #[derive(Debug, thiserror::Error)]
@@ -57,7 +57,7 @@ pub enum EngineError {
     #[error("{0}")]
     Unfit(String),
     /// This radiator does not have these devices or paths of the app.
-    #[error("{}", lack_words(.0))]
+    #[error("{}", lack_message(.0))]
     Lacks(Vec<String>),
     #[error("`{hook}` of {part} failed: {why}")]
     Hook { hook: &'static str, part: String, why: String },
@@ -178,8 +178,7 @@ pub enum ExecError {
     Failed { code: i64, output: String },
     /// A tool of Thermidor's own images has failed, and its output says why.
     #[error("{0}")]
-    #[deprecated = "ToolSaid=>ToolFailed"]
-    ToolSaid(String),
+    ToolFailed(String),
     #[error("it did not end within {} s", .0.as_secs())]
     Late(Duration),
     #[error(transparent)]

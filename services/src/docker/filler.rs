@@ -67,7 +67,7 @@ impl Engine {
         let client = self.client().await?;
         let network = self.container(&network_owner(filler));
         let what = format!("remove the network of {filler}");
-        let removed = self.call(&what, self.config.limits.act, client.remove_network(&network)).await;
+        let removed = self.call(&what, self.config.limits.action, client.remove_network(&network)).await;
         ignore_statuses(removed, &[404])
     }
 
@@ -77,7 +77,7 @@ impl Engine {
         let client = self.client().await?;
         let options = ListContainersOptionsBuilder::default().all(true).filters(&filters);
         let list = || client.list_containers(Some(options.clone().build()));
-        let found = self.ask_about_containers("list filler", self.config.limits.act, list).await?;
+        let found = self.query_containers("list filler", self.config.limits.action, list).await?;
 
         let names = found.into_iter().flat_map(|container| container.names.unwrap_or_default());
         for filler in names.filter_map(|name| name.rsplit('.').next()?.parse().ok()).chain([boinc::name()]) {

@@ -106,7 +106,7 @@ impl Engine {
     pub async fn packages_installed_ms(&self, image: &str) -> Result<Option<u64>, EngineError> {
         let client = self.client().await?;
         let what = format!("read the history of image {image}");
-        let newest_first = self.call(&what, self.config.limits.ask, client.image_history(image)).await?;
+        let newest_first = self.call(&what, self.config.limits.query, client.image_history(image)).await?;
         let install = newest_first.iter().find(|step| step.created_by.contains("apt-get install"));
         let seconds = install.or(newest_first.first()).and_then(|step| u64::try_from(step.created).ok());
         Ok(seconds.filter(|seconds| *seconds > 0).map(|seconds| seconds.saturating_mul(1000)))

@@ -47,8 +47,7 @@ impl ImageOwners {
     }
 
     /// Sets these owners in a copy of the folder.
-    #[deprecated = "give=>apply_to"]
-    pub(super) fn give(&self, copy: &Path) -> io::Result<()> {
+    pub(super) fn apply_to(&self, copy: &Path) -> io::Result<()> {
         for OwnedEntry { path, user, group } in &self.0 {
             let path = copy.join(path);
             let before = match fs::symlink_metadata(&path) {

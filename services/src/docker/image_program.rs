@@ -69,7 +69,7 @@ impl Engine {
 
         let mut head = Vec::new();
         while head.len() < HEAD_BYTES {
-            match self.call(what, self.config.limits.act, chunks.try_next()).await {
+            match self.call(what, self.config.limits.action, chunks.try_next()).await {
                 Ok(Some(chunk)) => head.extend_from_slice(&chunk),
                 Err(e) if !e.is_status(404) => return Err(e),
                 _ => break,

@@ -42,7 +42,7 @@ impl From<ListedImage> for ImageSize {
 impl Engine {
     pub async fn image_sizes(&self) -> Result<Vec<ImageSize>, EngineError> {
         let listed: Vec<ListedImage> =
-            self.get_within("list images", "/images/json", self.config.limits.act).await?;
+            self.get_within("list images", "/images/json", self.config.limits.action).await?;
         Ok(listed.into_iter().map(ImageSize::from).collect())
     }
 }

@@ -77,7 +77,7 @@ impl Engine {
             let tag = name.get(repository.len() + 1..).unwrap_or("latest");
             let options = TagImageOptionsBuilder::default().repo(repository).tag(tag).build();
             let tagged = client.tag_image(id, Some(options));
-            self.call(&format!("name image {name}"), self.config.limits.act, tagged).await?;
+            self.call(&format!("name image {name}"), self.config.limits.action, tagged).await?;
         }
         Ok(())
     }

@@ -213,7 +213,7 @@ impl Engine {
         let filters = HashMap::from([("ancestor", vec![id.as_str()])]);
         let options = ListContainersOptionsBuilder::default().all(true).filters(&filters).build();
         let list = || client.list_containers(Some(options.clone()));
-        if !self.ask_about_containers(&what, self.config.limits.ask, list).await?.is_empty() {
+        if !self.query_containers(&what, self.config.limits.query, list).await?.is_empty() {
             return Ok(());
         }
 
@@ -221,7 +221,7 @@ impl Engine {
         let tags = found.repo_tags.unwrap_or_default().into_iter().filter(|tag| tag.contains(DIGEST_TAG));
         for name in tags.chain([id]) {
             let removed = client.remove_image(&name, None::<RemoveImageOptions>, None);
-            match self.call(&what, self.config.limits.act, removed).await {
+            match self.call(&what, self.config.limits.action, removed).await {
                 Err(e) if !e.is_status(404) => return Err(e),
                 _ => {}
             }

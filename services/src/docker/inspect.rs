@@ -311,7 +311,7 @@ impl Engine {
     }
 
     pub(super) async fn get<T: DeserializeOwned>(&self, what: &str, path: &str) -> Result<T, EngineError> {
-        self.get_within(what, path, self.config.limits.ask).await
+        self.get_within(what, path, self.config.limits.query).await
     }
 
     pub(super) async fn get_within<T: DeserializeOwned>(
@@ -334,7 +334,7 @@ impl Engine {
         body: &serde_json::Value,
     ) -> Result<T, EngineError> {
         let head = Request::post(path).header(CONTENT_TYPE, "application/json");
-        self.request(what, self.config.limits.act, head, body.to_string().into()).await
+        self.request(what, self.config.limits.action, head, body.to_string().into()).await
     }
 
     async fn request<T: DeserializeOwned>(
@@ -363,7 +363,7 @@ async fn exchange<T: DeserializeOwned>(
 
     let gone = |why: String| EngineError::Gone { what: what.to_owned(), why };
     let stream = UnixStream::connect(socket).await.map_err(|e| gone(e.to_string()))?;
-    match http_client::answer(stream, request, RESPONSE_MAX).await {
+    match http_client::send(stream, request, RESPONSE_MAX).await {
         Ok(response) => parse_response(what, response.status().as_u16(), response.body()),
         Err(e @ (HttpError::Closed | HttpError::Broken(_))) => Err(gone(e.to_string())),
         Err(e @ (HttpError::NotHttp(_) | HttpError::TooLong(_))) => {

@@ -140,7 +140,7 @@ impl Engine {
         blocking(move || epochs.write(&owner, &id, epoch)).await?;
 
         let _holder = self.claim_holder(&inspected).await?;
-        demand_lease(service, has_lease())?;
+        require_lease(service, has_lease())?;
         self.start_inspected(&inspected, service.as_str()).await?;
         self.find(service).await?.ok_or_else(|| not_prepared(service))
     }
@@ -157,7 +157,7 @@ impl Engine {
         binds.sort_by_key(|bind| bind.subpath.is_some());
 
         for bind in binds {
-            demand_mounted(service, bind.mountpoint.as_deref())?;
+            require_mounted(service, bind.mountpoint.as_deref())?;
             subpath::create(&bind)?;
             if bind.seed && populate_volume::is_empty(&bind.source())? {
                 self.seed(name, HashMap::new(), inspected, &bind).await?;
@@ -177,7 +177,7 @@ impl Engine {
             self.unstartable.lock().insert(inspected.id.clone());
             kill_leftover(&inspected.id).await?;
         } else if matches!(started, Err(EngineError::Refused { .. })) {
-            self.note_lost_network(inspected).await?;
+            self.mark_if_network_lost(inspected).await?;
         }
         started
     }
@@ -186,7 +186,7 @@ impl Engine {
     pub(super) async fn start_named(&self, name: &str, display_name: &str) -> Result<(), EngineError> {
         let client = self.client().await?;
         let started = client.start_container(name, None::<StartContainerOptions>);
-        self.call(&format!("start {display_name}"), self.config.limits.act, started).await.map(drop)
+        self.call(&format!("start {display_name}"), self.config.limits.action, started).await.map(drop)
     }
 
     /// Stops the container, and kills what is left after the grace period. Succeeds if there is none, or if it has
@@ -229,7 +229,7 @@ impl Engine {
         container.lift_quota();
 
         let what = format!("stop {display_name}");
-        let limit = self.config.limits.act;
+        let limit = self.config.limits.action;
         let signal_then_kill = async {
             if !container.ignores_sigterm() {
                 self.signal_named(name, &container.stop_signal(), &what).await?;
@@ -305,7 +305,7 @@ impl Engine {
         let client = self.client().await?;
         let options = KillContainerOptionsBuilder::default().signal(signal).build();
         let signalled = client.kill_container(name, Some(options));
-        match self.call(what, self.config.limits.act, signalled).await {
+        match self.call(what, self.config.limits.action, signalled).await {
             Err(e) if e.is_status(404) => Ok(false),
             Err(e) if !e.is_podmans_not_running() && !e.is_status(409) => Err(e),
             _ => Ok(true),
@@ -353,7 +353,7 @@ impl Engine {
         let client = self.client().await?;
         let options = RemoveContainerOptionsBuilder::default().force(true).v(own_volumes).build();
         let removed = client.remove_container(name, Some(options));
-        match self.call(&format!("remove {display_name}"), self.config.limits.act, removed).await {
+        match self.call(&format!("remove {display_name}"), self.config.limits.action, removed).await {
             // The engine is removing it already: for an earlier try, for another process, or because it has ended.
             Err(e) if e.is_status(409) => self.wait_gone(name).await,
             removed => ignore_statuses(removed, &[404]),
@@ -362,7 +362,7 @@ impl Engine {
 
     /// Waits until the engine has removed a container.
     async fn wait_gone(&self, id: &str) -> Result<(), EngineError> {
-        let limit = self.config.limits.act;
+        let limit = self.config.limits.action;
         let gone = async {
             while self.inspect_alone(id).await?.is_some() {
                 tokio::time::sleep(Duration::from_millis(100)).await;
@@ -474,8 +474,7 @@ pub(super) fn planned_mounts(inspected: &Inspected) -> Result<Vec<BindMount>, En
 }
 
 /// Fails if there is a `mountpoint` and nothing is mounted at it.
-#[deprecated = "demand_mounted=>require_mounted"]
-pub(super) fn demand_mounted(service: &ServiceName, mountpoint: Option<&Path>) -> Result<(), EngineError> {
+pub(super) fn require_mounted(service: &ServiceName, mountpoint: Option<&Path>) -> Result<(), EngineError> {
     let Some(mountpoint) = mountpoint else { return Ok(()) };
     let mounted = mountinfo::mount_at(mountpoint)
         .map_err(|e| EngineError::Files { what: "can't read the table of mounts".into(), source: e })?;
@@ -486,8 +485,7 @@ pub(super) fn demand_mounted(service: &ServiceName, mountpoint: Option<&Path>) -
     Ok(())
 }
 
-#[deprecated = "demand_lease=>require_lease"]
-pub(super) fn demand_lease(service: &ServiceName, is_held: bool) -> Result<(), EngineError> {
+pub(super) fn require_lease(service: &ServiceName, is_held: bool) -> Result<(), EngineError> {
     if is_held { Ok(()) } else { Err(EngineError::LeaseEnded { service: service.to_string() }) }
 }
 

@@ -1,7 +1,7 @@
 //! A service's log on this radiator, across its containers. The engine deletes a log with its container, which is
 //! replaced at each update and after the service has run elsewhere. So the end of that log is copied to a file first.
 
-use super::epoch_file::files;
+use super::epoch_file::file_error;
 use super::inspect::Inspected;
 use super::{Engine, EngineError, LABEL_PART};
 use bollard::query_parameters::LogsOptionsBuilder;
@@ -224,7 +224,8 @@ impl Engine {
         let folder = self.config.logs.join(service.as_str());
         let filter = filter.clone();
         blocking(move || {
-            let mut lines = kept_lines(&folder, &filter, &present).map_err(|e| files("read", &folder, e))?;
+            let mut lines =
+                kept_lines(&folder, &filter, &present).map_err(|e| file_error("read", &folder, e))?;
             lines.append(&mut history.lines);
             lines.sort_by_key(|line| line.at_ns);
 
@@ -333,7 +334,7 @@ impl Engine {
         let file = folder.join(KeptLog::file_name(&container.id, container.label(LABEL_PART)));
         let write = move || {
             let text: String = lines.iter().flat_map(|line| [line.as_str(), "\n"]).collect();
-            let failed = |e| files("write", &file, e);
+            let failed = |e| file_error("write", &file, e);
             make_dir(&folder).map_err(failed)?;
             write_volatile(&file, text.as_bytes()).map_err(failed)?;
             remove_expired(&folder).map_err(failed)
@@ -344,7 +345,7 @@ impl Engine {
     /// Deletes the logs that have been kept for long enough, and all logs of services that are not in `services`.
     pub async fn expire_logs(&self, services: BTreeSet<ServiceName>) -> Result<(), EngineError> {
         let logs_folder = self.config.logs.clone();
-        blocking(move || expire(&logs_folder, &services).map_err(|e| files("clean up", &logs_folder, e)))
+        blocking(move || expire(&logs_folder, &services).map_err(|e| file_error("clean up", &logs_folder, e)))
             .await
     }
 }

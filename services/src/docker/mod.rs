@@ -113,11 +113,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Time limits by kind of call.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
-    #[deprecated = "ask=>query"]
-    pub ask: Duration,
+    pub query: Duration,
     /// The limit for creating, starting, killing and removing; for a stop, the time on top of its grace period.
-    #[deprecated = "act=>action"]
-    pub act: Duration,
+    pub action: Duration,
     /// The limit for building or pulling an image, in total.
     pub image: Duration,
     /// The longest silence within a build or pull.
@@ -127,8 +125,8 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            ask: slowness::stretched(Duration::from_secs(5)),
-            act: slowness::stretched(Duration::from_secs(20)),
+            query: slowness::stretched(Duration::from_secs(5)),
+            action: slowness::stretched(Duration::from_secs(20)),
             image: Duration::from_secs(3600),
             image_silence: Duration::from_secs(600),
         }
@@ -243,7 +241,7 @@ impl Engine {
     /// Whether the engine answers now.
     pub async fn ping(&self) -> Result<(), EngineError> {
         let client = self.client().await?;
-        self.call("ping", self.config.limits.ask, client.ping()).await.map(drop)
+        self.call("ping", self.config.limits.query, client.ping()).await.map(drop)
     }
 
     /// The name of a service's container.
@@ -279,7 +277,7 @@ impl Engine {
         let path = self.config.socket.to_string_lossy().into_owned();
         let raw = Docker::connect_with_unix(&path, CLIENT_TIMEOUT_S, API_DEFAULT_VERSION)
             .map_err(|e| EngineError::from_bollard(what, e))?;
-        let client = self.call(what, self.config.limits.ask, raw.negotiate_version()).await?;
+        let client = self.call(what, self.config.limits.query, raw.negotiate_version()).await?;
         *self.client.lock() = Some(client.clone());
         Ok(client)
     }
@@ -307,8 +305,7 @@ impl Engine {
     }
 
     /// [`Self::call`] for a request that lists or inspects containers.
-    #[deprecated = "ask_about_containers=>query_containers"]
-    async fn ask_about_containers<T, F: Future<Output = Result<T, bollard::errors::Error>>>(
+    async fn query_containers<T, F: Future<Output = Result<T, bollard::errors::Error>>>(
         &self,
         what: &str,
         limit: Duration,

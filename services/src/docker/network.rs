@@ -200,7 +200,7 @@ impl Engine {
             self.post::<IgnoredAny>(&what, PODMAN_CREATE_PATH, &wanted.for_podman()).await.map(drop)
         } else {
             let request = client.create_network(wanted.for_docker());
-            self.call(&what, self.config.limits.act, request).await.map(drop)
+            self.call(&what, self.config.limits.action, request).await.map(drop)
         };
 
         // The list decides: an earlier request that took too long may have created it.
@@ -248,15 +248,14 @@ impl Engine {
             let request =
                 NetworkConnectRequest { container: id.to_owned(), endpoint_config: Some(settings.clone()) };
             let what = format!("connect {display_name} to {network}");
-            self.call(&what, self.config.limits.act, client.connect_network(network, request)).await?;
+            self.call(&what, self.config.limits.action, client.connect_network(network, request)).await?;
         }
         Ok(())
     }
 
     /// Marks a container to be created again if its network is gone. `docker network prune` removes the networks of
     /// standbys, and the engine does not accept another network of the same name instead.
-    #[deprecated = "note_lost_network=>mark_if_network_lost"]
-    pub(super) async fn note_lost_network(&self, container: &Inspected) -> Result<(), EngineError> {
+    pub(super) async fn mark_if_network_lost(&self, container: &Inspected) -> Result<(), EngineError> {
         let Some(networks) = container.label(LABEL_NETWORK) else { return Ok(()) };
         for network in networks.split(',') {
             match self.get::<IgnoredAny>("inspect a network", &format!("/networks/{network}")).await {
@@ -287,7 +286,7 @@ impl Engine {
         self.remove_holders_on(&network.id).await?;
         let client = self.client().await?;
         let what = format!("remove the network {}", network.name);
-        let removed = self.call(&what, self.config.limits.act, client.remove_network(&network.name));
+        let removed = self.call(&what, self.config.limits.action, client.remove_network(&network.name));
         ignore_statuses(removed.await, &[404])
     }
 

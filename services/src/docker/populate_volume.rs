@@ -68,7 +68,7 @@ impl Engine {
         // A busy engine may still be creating the container of an earlier try, which has the name but can't be removed
         // yet. After the limit that counts as a failed start, so that a service can leave an engine that stays stuck.
         let create = || self.replace_unstarted(name, labels.clone(), image, what);
-        retry_while(EngineError::is_name_in_use, self.config.limits.act, create).await
+        retry_while(EngineError::is_name_in_use, self.config.limits.action, create).await
     }
 
     async fn replace_unstarted(
@@ -103,7 +103,9 @@ impl Engine {
         };
         let client = self.client().await?;
         let options = CreateContainerOptionsBuilder::default().name(name).build();
-        self.call(what, self.config.limits.act, client.create_container(Some(options), body)).await.map(drop)
+        self.call(what, self.config.limits.action, client.create_container(Some(options), body))
+            .await
+            .map(drop)
     }
 
     /// Returns the owners that are missing from the archive of a folder in an unstarted container. Only Podman's
@@ -135,7 +137,7 @@ impl Engine {
         path: &str,
     ) -> Result<Option<(Vec<u8>, ImageOwners)>, EngineError> {
         let client = self.client().await?;
-        let limit = self.config.limits.act;
+        let limit = self.config.limits.action;
         let name = format!("{container}_seed");
         let what = format!("read {path} of the image of {container}");
         self.create_unstarted(&name, labels, image, &what).await?;
@@ -193,7 +195,7 @@ fn fill(folder: &Path, archive: &[u8], owners: &ImageOwners) -> io::Result<()> {
         }
     }
 
-    owners.give(folder)?;
+    owners.apply_to(folder)?;
     rustix::fs::syncfs(fs::File::open(folder)?)?;
     fs::remove_file(&marker)
 }

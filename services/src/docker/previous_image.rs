@@ -28,7 +28,7 @@ impl Engine {
         let options = TagImageOptionsBuilder::default().repo(repository).tag(tag).build();
 
         let tagged = client.tag_image(id, Some(options));
-        match self.call(&format!("name image {name}"), self.config.limits.act, tagged).await {
+        match self.call(&format!("name image {name}"), self.config.limits.action, tagged).await {
             Ok(()) => Ok(true),
             Err(e) if e.is_status(404) => Ok(false),
             Err(e) => Err(e),

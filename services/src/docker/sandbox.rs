@@ -96,12 +96,12 @@ impl Engine {
     pub async fn clear_lane(&self, lane: &str) -> Result<(), EngineError> {
         let client = self.client().await?;
         let name = self.lane_name(lane);
-        let limit = self.config.limits.act;
+        let limit = self.config.limits.action;
 
         let filters = HashMap::from([("label", vec![format!("{LABEL_SANDBOX}={name}")])]);
         let options = ListContainersOptionsBuilder::default().all(true).filters(&filters).build();
         let list = || client.list_containers(Some(options.clone()));
-        let containers = self.ask_about_containers("list sandboxes", limit, list).await?;
+        let containers = self.query_containers("list sandboxes", limit, list).await?;
         for id in containers.into_iter().filter_map(|container| container.id) {
             self.remove_named(&id, &name, true).await?;
         }
@@ -166,7 +166,7 @@ impl Engine {
     pub async fn start_sandbox(&self, spec: &SandboxSpec<'_>) -> Result<Sandbox, EngineError> {
         let client = self.client().await?;
         let lane = self.lane_name(spec.lane);
-        let limit = self.config.limits.act;
+        let limit = self.config.limits.action;
         let name = format!("{lane}.{}", spec.number);
         let body = self.sandbox_body(spec, lane).await?;
         self.create_named(&name, body).await?;
@@ -191,7 +191,7 @@ impl Engine {
         let client = self.client().await?;
         let inspect = || client.inspect_container(name, None::<InspectContainerOptions>);
         let what = format!("inspect {name}");
-        let inspected = self.ask_about_containers(&what, self.config.limits.act, inspect).await?;
+        let inspected = self.query_containers(&what, self.config.limits.action, inspect).await?;
         Ok(inspected.state.unwrap_or_default())
     }
 

@@ -81,7 +81,7 @@ impl Engine {
         let options = LogsOptionsBuilder::default().stdout(true).stderr(true).tail(&lines.to_string());
         let output = in_lines(client.logs(name, Some(options.build()))).collect::<Vec<_>>();
         let read = async { output.await.into_iter().collect::<Result<Vec<_>, _>>() };
-        let output = self.call(&format!("read the log of {name}"), self.config.limits.ask, read).await?;
+        let output = self.call(&format!("read the log of {name}"), self.config.limits.query, read).await?;
 
         let line = |out: bollard::container::LogOutput| {
             self.masked(String::from_utf8_lossy(&out.into_bytes()).trim_end())

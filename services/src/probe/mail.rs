@@ -48,8 +48,7 @@ pub struct MailProbe {
     /// Whether the mailbox belongs to the probe alone, in which case every message in it is deleted.
     pub own_mailbox: bool,
     /// The timeout of each leg.
-    #[deprecated = "limit=>timeout"]
-    pub limit: Duration,
+    pub timeout: Duration,
 }
 
 /// Omits the password.
@@ -105,7 +104,7 @@ impl MailProbe {
         leg: &'static str,
         work: impl Future<Output = Result<T, ProbeError>>,
     ) -> Result<T, ProbeError> {
-        within(self.limit, work).await.map_err(|reason| ProbeError::InLeg { leg, reason: Box::new(reason) })
+        within(self.timeout, work).await.map_err(|reason| ProbeError::InLeg { leg, reason: Box::new(reason) })
     }
 
     async fn submit(&self, token: &str) -> Result<(), ProbeError> {
@@ -162,8 +161,8 @@ impl MailProbe {
     /// Deletes the probe's message. In its own mailbox, also deletes those that earlier, interrupted probes left.
     async fn delete(&self, mut imap: ImapSession, number: u32) -> Result<(), ProbeError> {
         let uids = if self.own_mailbox { "1:*".to_owned() } else { number.to_string() };
-        imap.ask(&format!("UID STORE {uids} +FLAGS.SILENT (\\Deleted)")).await?;
-        imap.ask(&format!("UID EXPUNGE {uids}")).await?;
+        imap.run_command(&format!("UID STORE {uids} +FLAGS.SILENT (\\Deleted)")).await?;
+        imap.run_command(&format!("UID EXPUNGE {uids}")).await?;
         imap.log_out().await;
         Ok(())
     }
@@ -171,7 +170,7 @@ impl MailProbe {
     async fn open_inbox(&self, command: &str) -> Result<ImapSession, ProbeError> {
         let mut imap = greet_imap(self.imap, &self.server_name, &self.authority_pem).await?;
         imap.log_in(&self.user, &self.password).await?;
-        imap.ask(&format!("{command} INBOX")).await?;
+        imap.run_command(&format!("{command} INBOX")).await?;
         Ok(imap)
     }
 }
@@ -188,7 +187,7 @@ async fn wait_for_message(imap: &mut ImapSession, token: &str) -> Result<u32, Pr
             return Ok(*number);
         }
         tokio::time::sleep(DELIVERY_POLL_INTERVAL).await;
-        imap.ask("NOOP").await?;
+        imap.run_command("NOOP").await?;
     }
 }
 

@@ -29,11 +29,9 @@ pub enum Probe {
         /// Port of the container.
         port: u16,
         /// The start of the server's greeting; empty if none is expected.
-        #[deprecated = "begins=>prefix"]
-        begins: String,
+        prefix: String,
         /// The timeout of the whole probe.
-        #[deprecated = "limit=>timeout"]
-        limit: Duration,
+        timeout: Duration,
     },
     /// A GET over plain HTTP returns status 2xx or 3xx.
     Http {
@@ -42,8 +40,7 @@ pub enum Probe {
         /// Path, beginning with `/`.
         path: String,
         /// The timeout of the whole probe.
-        #[deprecated = "limit=>timeout"]
-        limit: Duration,
+        timeout: Duration,
     },
     /// The container runs, and passes the engine's health check.
     Health,
@@ -59,31 +56,28 @@ pub struct Leg {
     /// The leg's name, such as `connect`, `greeting`, `submit`, `deliver` or `delete`.
     pub name: &'static str,
     /// How long it took.
-    #[deprecated = "took=>duration"]
-    pub took: Duration,
+    pub duration: Duration,
 }
 
 /// The result of a probe.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[deprecated = "Probed=>ProbeOutcome"]
-pub struct Probed {
+pub struct ProbeOutcome {
     /// Whether the service works; `None` if that is unknown.
     pub healthy: Option<bool>,
     /// The legs that succeeded.
     pub legs: Vec<Leg>,
     /// Why the service does not work, or why that is unknown; empty when it is healthy.
-    #[deprecated = "trouble=>problem"]
-    pub trouble: String,
+    pub problem: String,
     /// Whether the service has sent nothing at all.
     pub is_silent: bool,
     /// Whether a mail server has responded with an error code.
     pub is_refusal: bool,
 }
 
-impl Probed {
+impl ProbeOutcome {
     /// The outcome of a probe that could not be made.
     pub fn unknown(reason: impl Into<String>) -> Self {
-        Self { healthy: None, legs: Vec::new(), trouble: reason.into(), is_silent: false, is_refusal: false }
+        Self { healthy: None, legs: Vec::new(), problem: reason.into(), is_silent: false, is_refusal: false }
     }
 
     /// The outcome of a probe that was made. It has failed if a problem is given.
@@ -92,7 +86,7 @@ impl Probed {
     }
 }
 
-impl fmt::Display for Probed {
+impl fmt::Display for ProbeOutcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verdict = match self.healthy {
             Some(true) => "healthy",
@@ -100,13 +94,13 @@ impl fmt::Display for Probed {
             None => "unknown",
         };
         f.write_str(verdict)?;
-        if !self.trouble.is_empty() {
-            write!(f, ": {}", self.trouble)?;
+        if !self.problem.is_empty() {
+            write!(f, ": {}", self.problem)?;
         }
 
         for (i, leg) in self.legs.iter().enumerate() {
             let separator = if i == 0 { " (" } else { ", " };
-            write!(f, "{separator}{} {} ms", leg.name, leg.took.as_millis())?;
+            write!(f, "{separator}{} {} ms", leg.name, leg.duration.as_millis())?;
         }
         if self.legs.is_empty() { Ok(()) } else { f.write_str(")") }
     }
@@ -124,11 +118,11 @@ impl Legs {
     }
 
     fn pass(&mut self, name: &'static str) {
-        self.passed.push(Leg { name, took: self.since.elapsed() });
+        self.passed.push(Leg { name, duration: self.since.elapsed() });
         self.since = Instant::now();
     }
 
-    fn end(self, result: Result<(), ProbeError>) -> Probed {
+    fn end(self, result: Result<(), ProbeError>) -> ProbeOutcome {
         // Without a connection the fault is on the way: the ingress accepts one also for a service that hangs.
         let is_silent = match &result {
             Err(ProbeError::Silent(_)) => !self.passed.is_empty(),
@@ -144,23 +138,27 @@ impl Legs {
             _ => false,
         };
 
-        Probed { is_silent, is_refusal, ..Probed::of(self.passed, result.err().map(|e| e.to_string())) }
+        ProbeOutcome {
+            is_silent,
+            is_refusal,
+            ..ProbeOutcome::of(self.passed, result.err().map(|e| e.to_string()))
+        }
     }
 }
 
 impl Probe {
     /// Probes a service at an address. `engine` is used only for [`Probe::Health`].
-    pub async fn run(&self, service: &ServiceName, address: IpAddr, engine: &Engine) -> Probed {
+    pub async fn run(&self, service: &ServiceName, address: IpAddr, engine: &Engine) -> ProbeOutcome {
         let mut legs = Legs::new();
         let result = match self {
             Self::Health => return check_health(service, engine).await,
             Self::Mail(probe) => probe.round_trip(&mut legs).await,
             Self::MailLogin(probe) => probe.log_in_only(&mut legs).await,
-            Self::Greeting { port, begins, limit } => {
-                within(*limit, check_greeting(SocketAddr::new(address, *port), begins, &mut legs)).await
+            Self::Greeting { port, prefix, timeout } => {
+                within(*timeout, check_greeting(SocketAddr::new(address, *port), prefix, &mut legs)).await
             }
-            Self::Http { port, path, limit } => {
-                within(*limit, http_get(SocketAddr::new(address, *port), path, &mut legs)).await
+            Self::Http { port, path, timeout } => {
+                within(*timeout, http_get(SocketAddr::new(address, *port), path, &mut legs)).await
             }
         };
         legs.end(result)
@@ -225,7 +223,7 @@ pub async fn page(stream: TcpStream, address: &impl fmt::Display, path: &str) ->
     }
 }
 
-async fn check_health(service: &ServiceName, engine: &Engine) -> Probed {
+async fn check_health(service: &ServiceName, engine: &Engine) -> ProbeOutcome {
     let (healthy, trouble) = match engine.find(service).await {
         Ok(Some(container)) if container.running => match container.healthy {
             Some(false) => (Some(false), "its health check fails".to_owned()),
@@ -238,7 +236,7 @@ async fn check_health(service: &ServiceName, engine: &Engine) -> Probed {
         Ok(None) => (Some(false), "it has no container on this radiator".to_owned()),
         Err(e) => (None, e.to_string()),
     };
-    Probed { healthy, ..Probed::unknown(trouble) }
+    ProbeOutcome { healthy, ..ProbeOutcome::unknown(trouble) }
 }
 
 #[cfg(test)]

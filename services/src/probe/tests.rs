@@ -23,7 +23,7 @@ async fn server(reply: &'static str, hangs_up: bool) -> u16 {
     port
 }
 
-async fn run_probe(probe: Probe) -> Probed {
+async fn run_probe(probe: Probe) -> ProbeOutcome {
     let dir = tempfile::tempdir().unwrap();
     let config = EngineConfig { socket: dir.path().join("none"), ..EngineConfig::new("t", dir.path()) };
     let engine = Engine::new(config).unwrap();
@@ -36,7 +36,7 @@ const SHORT_TIMEOUT: Duration = Duration::from_millis(300);
 
 #[tokio::test]
 async fn a_greeting_is_checked_and_every_failure_is_explained() {
-    let greeting = |port| Probe::Greeting { port, begins: "220 ".into(), limit: TIMEOUT };
+    let greeting = |port| Probe::Greeting { port, prefix: "220 ".into(), timeout: TIMEOUT };
     let good = run_probe(greeting(server("220 mail ESMTP\r\n", false).await)).await;
     assert_eq!(good.healthy, Some(true));
     assert_eq!(good.legs.iter().map(|l| l.name).collect::<Vec<_>>(), ["connect", "greeting"]);
@@ -47,27 +47,27 @@ async fn a_greeting_is_checked_and_every_failure_is_explained() {
     {
         let bad = run_probe(greeting(server(reply, hangs_up).await)).await;
         assert_eq!(bad.healthy, Some(false));
-        assert!(bad.trouble.contains(expected), "{bad}");
+        assert!(bad.problem.contains(expected), "{bad}");
     }
 
     let late = run_probe(Probe::Greeting {
         port: server("", false).await,
-        begins: "220 ".into(),
-        limit: SHORT_TIMEOUT,
+        prefix: "220 ".into(),
+        timeout: SHORT_TIMEOUT,
     })
     .await;
-    assert!(late.healthy == Some(false) && late.trouble.contains("no answer in 0.3 s"), "{late}");
+    assert!(late.healthy == Some(false) && late.problem.contains("no answer in 0.3 s"), "{late}");
 
-    let silent = Probe::Greeting { port: server("", false).await, begins: String::new(), limit: TIMEOUT };
+    let silent = Probe::Greeting { port: server("", false).await, prefix: String::new(), timeout: TIMEOUT };
     assert_eq!(run_probe(silent).await.healthy, Some(true));
 
     let closed = run_probe(greeting(1)).await;
-    assert!(closed.trouble.contains("refused"), "{closed}");
+    assert!(closed.problem.contains("refused"), "{closed}");
 }
 
 #[tokio::test]
 async fn a_page_must_answer_with_success() {
-    let page = |port| Probe::Http { port, path: "/Status.html".into(), limit: TIMEOUT };
+    let page = |port| Probe::Http { port, path: "/Status.html".into(), timeout: TIMEOUT };
     for reply in [
         "HTTP/1.1 200 OK\r\n\r\n",
         "HTTP/1.0 302\nLocation : /\nno colon\n\n",
@@ -82,20 +82,20 @@ async fn a_page_must_answer_with_success() {
     {
         let bad = run_probe(page(server(reply, hangs_up).await)).await;
         assert_eq!(bad.healthy, Some(false));
-        assert!(bad.trouble.contains(expected), "{bad}");
+        assert!(bad.problem.contains(expected), "{bad}");
     }
 
     let late =
-        run_probe(Probe::Http { port: server("", false).await, path: "/".into(), limit: SHORT_TIMEOUT })
+        run_probe(Probe::Http { port: server("", false).await, path: "/".into(), timeout: SHORT_TIMEOUT })
             .await;
-    assert!(late.healthy == Some(false) && late.trouble.contains("no answer in 0.3 s"), "{late}");
+    assert!(late.healthy == Some(false) && late.problem.contains("no answer in 0.3 s"), "{late}");
 }
 
 #[tokio::test]
 async fn health_is_unknown_while_docker_is_gone() {
     let unknown = run_probe(Probe::Health).await;
     assert_eq!(unknown.healthy, None);
-    assert!(unknown.trouble.contains("can't reach Docker"), "{unknown}");
+    assert!(unknown.problem.contains("can't reach Docker"), "{unknown}");
 }
 
 /// A mail probe whose submission and IMAP server is the test's own.
@@ -115,7 +115,7 @@ fn mail_account(port: u16, authority_pem: &str) -> MailProbe {
         address: "marie@example.org".into(),
         password: "sesame".into(),
         own_mailbox: false,
-        limit: SHORT_TIMEOUT,
+        timeout: SHORT_TIMEOUT,
     }
 }
 
@@ -127,11 +127,11 @@ async fn failures_of_a_mail_server_are_explained_without_the_password() {
     assert!(!format!("{silent:?}").contains("sesame"));
 
     let bad = run_probe(silent).await;
-    assert_eq!(bad.trouble, "submission: no answer in 0.3 s");
+    assert_eq!(bad.problem, "submission: no answer in 0.3 s");
     assert_eq!((bad.healthy, bad.legs.len()), (Some(false), 0));
 
     let closed = run_probe(mail_probe(server("", true).await, &authority)).await;
-    assert!(closed.trouble.starts_with("submission: "), "{closed}");
+    assert!(closed.problem.starts_with("submission: "), "{closed}");
 
     let without_authority = run_probe(mail_probe(server("", false).await, "no certificate")).await;
     assert_eq!(without_authority.healthy, Some(false), "{without_authority}");
@@ -167,7 +167,7 @@ async fn tls_server(
 async fn probe_mail_server(
     kind: fn(Box<MailProbe>) -> Probe,
     refused: Option<&'static str>,
-) -> (Probed, String) {
+) -> (ProbeOutcome, String) {
     let certified = rcgen::generate_simple_self_signed(["mail.example.org".to_owned()]).unwrap();
     let key = PrivateKeyDer::Pkcs8(certified.signing_key.serialize_der().into());
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
@@ -196,7 +196,7 @@ async fn probe_mail_server(
     let (submission, smtp_lines) = tls_server(tls.clone(), "220 mail\r\n", respond_smtp).await;
     let (imap, imap_lines) = tls_server(tls, "* OK ready\r\n", respond_imap).await;
     let account =
-        MailProbe { imap, limit: TIMEOUT, ..mail_account(submission.port(), &certified.cert.pem()) };
+        MailProbe { imap, timeout: TIMEOUT, ..mail_account(submission.port(), &certified.cert.pem()) };
     let result = run_probe(kind(Box::new(account))).await;
     if result.healthy != Some(true) {
         return (result, String::new());

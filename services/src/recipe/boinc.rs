@@ -164,8 +164,7 @@ pub fn name() -> ServiceName {
 }
 
 /// Returns the last message in the client's log that concerns the project, without time and project.
-#[deprecated = "last_words=>last_project_message"]
-pub fn last_words(log: &[String]) -> Option<String> {
+pub fn last_project_message(log: &[String]) -> Option<String> {
     let project_message = |line: &String| {
         let (project, message) = line.split_once(" [")?.1.split_once("] ")?;
         let is_news = project != "---" && !ROUTINE_PREFIXES.iter().any(|start| message.starts_with(start));
@@ -199,7 +198,7 @@ mod tests {
             "08-Jan-2026 12:00:01 [---] Suspending network activity",
         ]
         .map(String::from);
-        assert_eq!(last_words(&log).unwrap(), "Invalid or missing account key.");
-        assert_eq!(last_words(&log[1..]), None);
+        assert_eq!(last_project_message(&log).unwrap(), "Invalid or missing account key.");
+        assert_eq!(last_project_message(&log[1..]), None);
     }
 }

@@ -54,7 +54,9 @@ impl ChainAndKey {
 
     /// Returns `None` if the secret holds anything but a chain and its key.
     pub fn from_secret(text: &str) -> Option<Self> {
-        serde_json::from_str::<Self>(text).ok().filter(|read| fits(&read.chain_pem, &read.key_pem).is_ok())
+        serde_json::from_str::<Self>(text)
+            .ok()
+            .filter(|read| check_key(&read.chain_pem, &read.key_pem).is_ok())
     }
 }
 
@@ -76,7 +78,7 @@ fn parse_der<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, Cer
 /// Checks whether a server named `host` can use this chain and key now.
 pub fn check(chain_pem: &str, key_pem: &str, host: &str, now_ms: UnixMs) -> Result<(), CertificateError> {
     check_chain(chain_pem, host, now_ms)?;
-    fits(chain_pem, key_pem)
+    check_key(chain_pem, key_pem)
 }
 
 /// Checks the chain alone.
@@ -105,8 +107,7 @@ pub fn check_chain(chain_pem: &str, host: &str, now_ms: UnixMs) -> Result<(), Ce
 }
 
 /// Checks whether the key belongs to the chain, regardless of its dates.
-#[deprecated = "fits=>check_key"]
-pub fn fits(chain_pem: &str, key_pem: &str) -> Result<(), CertificateError> {
+pub fn check_key(chain_pem: &str, key_pem: &str) -> Result<(), CertificateError> {
     let chain = chain_of(chain_pem)?;
     let key = PrivateKeyDer::from_pem_slice(key_pem.as_bytes());
     let key = key.map_err(|e| CertificateError::NoKey(e.to_string()))?;
@@ -147,8 +148,7 @@ pub fn ends_ms(chain_pem: &str) -> Result<UnixMs, CertificateError> {
 }
 
 /// For how long the first certificate of a chain is valid.
-#[deprecated = "life_ms=>lifetime_ms"]
-pub fn life_ms(chain_pem: &str) -> Result<u64, CertificateError> {
+pub fn lifetime_ms(chain_pem: &str) -> Result<u64, CertificateError> {
     let chain = chain_of(chain_pem)?;
     let begins_s = parse_der(&chain[0])?.validity().not_before.timestamp();
     Ok(ends_ms(chain_pem)?.saturating_sub(u64::try_from(begins_s).unwrap_or(0) * 1000))

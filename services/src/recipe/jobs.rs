@@ -40,5 +40,5 @@ pub fn write_token(folder: &Path, token: String) -> std::io::Result<()> {
 }
 
 pub fn probe(port: u16) -> Probe {
-    Probe::Greeting { port, begins: GREETING.into(), limit: Duration::from_secs(20) }
+    Probe::Greeting { port, prefix: GREETING.into(), timeout: Duration::from_secs(20) }
 }

@@ -3,8 +3,8 @@
 
 use super::certificate::ChainAndKey;
 use super::image_context::{Asset, image};
-use super::mail_people::word;
-use super::{RecipeError, ResolveInputs, compose, config_files, demand_volume_at};
+use super::mail_people::checked_address;
+use super::{RecipeError, ResolveInputs, compose, config_files, require_volume_at};
 use crate::docker::{ContainerSpec, ImageSource};
 use std::collections::BTreeMap;
 use std::io;
@@ -15,7 +15,7 @@ use thermidor_model::{ServiceName, State};
 
 pub use super::config_files::CONFIG;
 pub use super::mail_config::{
-    Account, ConfigError, MailConfig, SALT, config_name, hash_password, hash_password_with, is_account,
+    Account, ConfigError, MailConfig, SALT_LEN, config_name, hash_password, hash_password_with, is_account,
     is_password_of, write_config,
 };
 pub use super::mail_people::{IMPORT_LOGIN, ImportClient, PeopleConfig, refusal_file};
@@ -173,7 +173,7 @@ pub(super) fn resolve(
     spec: &ServiceSpec,
     inputs: &ResolveInputs<'_>,
 ) -> Result<ContainerSpec, RecipeError> {
-    demand_volume_at(service, spec, DATA)?;
+    require_volume_at(service, spec, DATA)?;
     let mut plan = compose::plan(service, spec, inputs, mail_image())?;
     config_files::mount(&mut plan, inputs.config);
 
@@ -229,7 +229,10 @@ pub fn former_name_files(
     let mut files: BTreeMap<String, String> = BTreeMap::new();
     for (number, (host, certificate)) in (1_usize..).zip(certificates) {
         let file = format!("former-{number}");
-        files.entry("former-names".into()).or_default().push_str(&format!("{} {file}\n", word(host)?));
+        files
+            .entry("former-names".into())
+            .or_default()
+            .push_str(&format!("{} {file}\n", checked_address(host)?));
         files.insert(format!("{file}.crt"), certificate.chain_pem);
         files.insert(format!("{file}.key"), certificate.key_pem);
     }

@@ -13,8 +13,7 @@ const ROUNDS: u32 = 5000;
 /// The longest password that is checked, since the time of SHA512-crypt grows with the square of the length.
 const PASSWORD_MAX_BYTES: usize = 1024;
 /// The length of the salt, in characters.
-#[deprecated = "SALT=>SALT_LEN"]
-pub const SALT: usize = 16;
+pub const SALT_LEN: usize = 16;
 const CRYPT_ALPHABET: &[u8; 64] = b"./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
 
 /// The configuration of the mail container.
@@ -73,14 +72,14 @@ pub enum ConfigError {
 
 /// Hashes a password for Dovecot: SHA512-crypt with a new salt. Takes some milliseconds.
 pub fn hash_password(password: &str) -> Result<String, ConfigError> {
-    let mut random = [0; SALT];
+    let mut random = [0; SALT_LEN];
     rand::rng().fill_bytes(&mut random);
     hash_password_with(password, &random)
 }
 
 /// Like [`hash_password`], with a salt made from secret bytes of the home, so that every radiator writes the same file,
 /// also after a restart.
-pub fn hash_password_with(password: &str, seed: &[u8; SALT]) -> Result<String, ConfigError> {
+pub fn hash_password_with(password: &str, seed: &[u8; SALT_LEN]) -> Result<String, ConfigError> {
     let salt: String = seed.iter().map(|byte| char::from(CRYPT_ALPHABET[usize::from(byte % 64)])).collect();
     crypt(password, &salt)
 }

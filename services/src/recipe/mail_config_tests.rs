@@ -27,7 +27,7 @@ fn config() -> MailConfig {
 fn a_hash_is_sha512_crypt_under_a_fresh_salt() {
     let one = hash_password("sesame").unwrap();
     assert!(one.starts_with("$6$") && one != hash_password("sesame").unwrap());
-    assert_eq!(one.split('$').nth(2).unwrap().len(), SALT);
+    assert_eq!(one.split('$').nth(2).unwrap().len(), SALT_LEN);
     assert!(is_password_of(&one, "sesame"));
 }
 

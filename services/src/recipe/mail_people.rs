@@ -52,18 +52,18 @@ impl PeopleConfig {
         let mut add = |file: &str, line: String| files.entry(file.to_owned()).or_default().push_str(&line);
 
         for domain in &self.other_domains {
-            add("domains", format!("{}\n", word(domain)?));
+            add("domains", format!("{}\n", checked_address(domain)?));
         }
         for (address, accounts) in &self.recipients {
             let mut mailboxes = Vec::new();
             for account in accounts {
-                mailboxes.push(format!("{}@{}", word(account)?, word(&self.domain)?));
+                mailboxes.push(format!("{}@{}", checked_address(account)?, checked_address(&self.domain)?));
             }
-            add("addresses", format!("{} {}\n", word(address)?, mailboxes.join(",")));
+            add("addresses", format!("{} {}\n", checked_address(address)?, mailboxes.join(",")));
         }
 
         for (account, hash) in &self.app_passwords {
-            add("app-passwords", format!("{}:{}\n", word(account)?, checked_hash(account, hash)?));
+            add("app-passwords", format!("{}:{}\n", checked_address(account)?, checked_hash(account, hash)?));
         }
         if let Some(hash) = &self.import_hash {
             add("masters", format!("{IMPORT_LOGIN}:{}\n", checked_hash(IMPORT_LOGIN, hash)?));
@@ -73,13 +73,13 @@ impl PeopleConfig {
         }
 
         for (account, bytes) in &self.quotas {
-            add("quotas", format!("{} {bytes}\n", word(account)?));
+            add("quotas", format!("{} {bytes}\n", checked_address(account)?));
         }
         if self.send_limit > 0 {
             add("send-limits", format!("* {}\n", self.send_limit));
         }
         for (account, limit) in &self.send_limits {
-            add("send-limits", format!("{} {limit}\n", word(account)?));
+            add("send-limits", format!("{} {limit}\n", checked_address(account)?));
         }
 
         if self.managesieve {
@@ -90,8 +90,7 @@ impl PeopleConfig {
 }
 
 /// Returns the text if it has only characters of an address that need no quoting.
-#[deprecated = "word=>checked_address"]
-pub(super) fn word(text: &str) -> Result<&str, ConfigError> {
+pub(super) fn checked_address(text: &str) -> Result<&str, ConfigError> {
     let is_plain = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b".-_@".contains(&b);
     check("mail address", text, |text| !text.is_empty() && text.bytes().all(is_plain))?;
     Ok(text)

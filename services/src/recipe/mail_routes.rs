@@ -3,7 +3,7 @@
 use ring::digest::{SHA256, digest};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::mail::MailRecords;
-use thermidor_model::mail::holding::{HoldOrder, HoldRequest, PIECE_BYTES, opening_key, sealing_key};
+use thermidor_model::mail::holding::{CHUNK_BYTES, HoldOrder, HoldRequest, opening_key, sealing_key};
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::{MailSpec, RelayLogin, RelayUse};
 
@@ -175,7 +175,7 @@ pub fn hold_request(settings: &MailSpec, addresses: &BTreeSet<String>, keys: &st
         hostname: settings.hostname.clone(),
         mailbox,
         // Base64 adds a good third.
-        piece_bytes: (settings.message_max_bytes / 2).clamp(*PIECE_BYTES.start(), *PIECE_BYTES.end()),
+        piece_bytes: (settings.message_max_bytes / 2).clamp(*CHUNK_BYTES.start(), *CHUNK_BYTES.end()),
         domains: settings.all_domains().map(str::to_owned).collect(),
         recipients,
     };
@@ -195,7 +195,7 @@ mod tests {
             accounts: BTreeMap::new(),
             message_max_bytes: 100_000,
             certificate: None,
-            probe_every_s: 300,
+            probe_interval_s: 300,
             features: Box::default(),
         }
     }

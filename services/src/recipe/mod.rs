@@ -91,7 +91,7 @@ pub fn resolve(
         Some(RecipeSpec::Vault(_)) => vault::resolve(service, spec, inputs),
         Some(RecipeSpec::Web(_)) => web::resolve(service, spec, inputs),
         Some(RecipeSpec::Jobs) => {
-            demand_volume_at(service, spec, JOBS_DATA)?;
+            require_volume_at(service, spec, JOBS_DATA)?;
             let source = spec.image.as_deref().map_or_else(jobs::jobs_image, ImageSource::pull);
             let plan = compose::plan(service, spec, inputs, source)?;
             Ok(jobs::complete(plan, inputs.config))
@@ -142,8 +142,7 @@ fn binds(
 }
 
 /// Refuses a declaration without the recipe's volume: its data would be lost with the container.
-#[deprecated = "demand_volume_at=>require_volume_at"]
-fn demand_volume_at(
+fn require_volume_at(
     service: &ServiceName,
     spec: &ServiceSpec,
     path: &'static str,

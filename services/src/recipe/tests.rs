@@ -34,7 +34,7 @@ fn mail() -> ServiceSpec {
         accounts: BTreeMap::new(),
         message_max_bytes: 1000,
         certificate: None,
-        probe_every_s: 300,
+        probe_interval_s: 300,
         features: Box::default(),
     };
     ServiceSpec {

@@ -1,7 +1,7 @@
 //! The recipe for a vault: Debian's base image, in which this radiator's own program serves the friends. Its
 //! configuration is in the folder that the daemon writes; two sockets beside it connect it with the daemon.
 
-use super::{RecipeError, ResolveInputs, compose, config_files, demand_volume_at};
+use super::{RecipeError, ResolveInputs, compose, config_files, require_volume_at};
 use crate::docker::{BindMount, ContainerSpec, ImageSource};
 use std::collections::BTreeMap;
 use thermidor_model::ServiceName;
@@ -17,8 +17,7 @@ pub const RUN: &str = "/run/thermidor";
 pub const PROGRAM: &str = "/usr/bin/thermidor";
 
 /// The subcommand of the program that serves the friends.
-#[deprecated = "VERB=>SUBCOMMAND"]
-pub const VERB: &str = "vault-process";
+pub const SUBCOMMAND: &str = "vault-process";
 
 pub(super) fn ports(declared: &[PortSpec]) -> Vec<PortSpec> {
     if !declared.is_empty() {
@@ -32,7 +31,7 @@ pub(super) fn resolve(
     spec: &ServiceSpec,
     inputs: &ResolveInputs<'_>,
 ) -> Result<ContainerSpec, RecipeError> {
-    demand_volume_at(service, spec, DATA)?;
+    require_volume_at(service, spec, DATA)?;
     let reference = spec.image.clone().unwrap_or_else(|| IMAGE.to_owned());
     let mut plan = compose::plan(service, spec, inputs, ImageSource::pull(reference))?;
 
@@ -40,7 +39,7 @@ pub(super) fn resolve(
     plan.mounts.push(BindMount::plain(inputs.run, RUN, false));
     plan.mounts.push(BindMount::plain(inputs.program, PROGRAM, true));
     plan.entrypoint = Some(vec![PROGRAM.to_owned()]);
-    plan.command = Some(vec![VERB.to_owned()]);
+    plan.command = Some(vec![SUBCOMMAND.to_owned()]);
 
     plan.tmpfs =
         BTreeMap::from([("/tmp".to_owned(), "rw,nosuid,nodev,noexec,mode=1777,size=16m".to_owned())]);

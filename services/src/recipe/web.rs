@@ -1,7 +1,7 @@
 //! The recipe for the web server: our own image with Debian's Caddy. The daemon passes the sites to it in files.
 
 use super::image_context::{Asset, image};
-use super::{RecipeError, ResolveInputs, compose, config_files, demand_volume_at};
+use super::{RecipeError, ResolveInputs, compose, config_files, require_volume_at};
 use crate::docker::{ContainerSpec, ImageSource};
 use std::collections::BTreeMap;
 use thermidor_model::ServiceName;
@@ -23,7 +23,7 @@ pub(super) fn resolve(
     spec: &ServiceSpec,
     inputs: &ResolveInputs<'_>,
 ) -> Result<ContainerSpec, RecipeError> {
-    demand_volume_at(service, spec, WEB_DATA)?;
+    require_volume_at(service, spec, WEB_DATA)?;
     let mut plan = compose::plan(service, spec, inputs, web_image())?;
     config_files::mount(&mut plan, inputs.config);
 

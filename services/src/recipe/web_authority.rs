@@ -198,7 +198,7 @@ impl WebAuthority {
     pub fn read(secret: &str) -> Result<Self, WebAuthorityError> {
         let key_start = secret.find(KEY_PEM_HEADER).ok_or_else(|| unusable("it has no key"))?;
         let (root, key) = secret.split_at(key_start);
-        super::certificate::fits(root, key).map_err(unusable)?;
+        super::certificate::check_key(root, key).map_err(unusable)?;
         Ok(Self { root: WebRoot::read(root)?, key_pem: key.to_owned() })
     }
 
@@ -301,7 +301,7 @@ mod tests {
             assert!(!is_accepted(&later.root, &later, foreign), "{foreign}");
         }
 
-        let life = Duration::from_millis(crate::recipe::certificate::life_ms(&mail.chain_pem).unwrap());
+        let life = Duration::from_millis(crate::recipe::certificate::lifetime_ms(&mail.chain_pem).unwrap());
         assert!(life <= 825 * DAY, "Apple's devices refuse it");
         let renewed = authority.certify_mail(&wanted, Some(&mail.key_pem), now_ms).unwrap();
         assert!(renewed.key_pem == mail.key_pem && renewed.chain_pem != mail.chain_pem);

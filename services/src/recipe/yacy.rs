@@ -2,7 +2,7 @@
 //! its index, and a patient probe.
 
 use super::image_context::{Asset, image};
-use super::{RecipeError, ResolveInputs, compose, demand_volume_at};
+use super::{RecipeError, ResolveInputs, compose, require_volume_at};
 use crate::docker::{ContainerSpec, ImageSource};
 use crate::probe::Probe;
 use std::time::Duration;
@@ -20,8 +20,7 @@ pub const DATA: &str = "/opt/yacy_search_server/DATA";
 /// YaCy's own hook waits up to 30 s for the index; Docker's default of 10 s would kill it.
 pub const STOP_GRACE_S: u64 = 60;
 /// A page that needs no login and answers as soon as YaCy is up.
-#[deprecated = "ALIVE=>PROBE_PATH"]
-pub const ALIVE: &str = "/Status.html";
+pub const PROBE_PATH: &str = "/Status.html";
 
 /// The port of its web pages.
 pub const HTTP: u16 = 8090;
@@ -78,7 +77,7 @@ pub(super) fn resolve(
     settings: &YacySpec,
     inputs: &ResolveInputs<'_>,
 ) -> Result<ContainerSpec, RecipeError> {
-    demand_volume_at(service, spec, DATA)?;
+    require_volume_at(service, spec, DATA)?;
     let source = match spec.image.as_deref() {
         Some(STAND_IN) => stand_in(),
         Some(other) => ImageSource::pull(other),
@@ -125,5 +124,5 @@ pub(super) fn resolve(
 /// Checks whether YaCy answers at a published port. After a crash it may rebuild its index for hours, so callers must
 /// not restart a YaCy that has not answered since its start.
 pub fn probe(port: u16) -> Probe {
-    Probe::Http { port, path: ALIVE.into(), limit: Duration::from_secs(10) }
+    Probe::Http { port, path: PROBE_PATH.into(), timeout: Duration::from_secs(10) }
 }

@@ -49,7 +49,7 @@ async fn a_projects_refusal_is_found_in_boincs_log() {
     start(&stage, "wrong").await;
     until("the refusal is the last message", async || {
         let log = stage.engine.filler_logs(&boinc::name(), 40).await.unwrap();
-        boinc::last_words(&log).as_deref() == Some("Invalid or missing account key.")
+        boinc::last_project_message(&log).as_deref() == Some("Invalid or missing account key.")
     })
     .await;
 }

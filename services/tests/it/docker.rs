@@ -160,7 +160,7 @@ async fn a_removal_waits_for_one_that_is_in_progress() {
 /// An engine on the test's own socket, with short time limits.
 fn hasty(socket: &Path, dir: &Path) -> Engine {
     let limit = Duration::from_millis(300);
-    let limits = Limits { ask: limit, act: limit, image: limit, image_silence: limit };
+    let limits = Limits { query: limit, action: limit, image: limit, image_silence: limit };
     let config = EngineConfig { socket: socket.to_owned(), limits, ..EngineConfig::new("t", dir) };
     Engine::new(config).unwrap()
 }

@@ -49,11 +49,11 @@ async fn imap_and_maildir_message_counts_agree_for_all_folder_names() {
     let number = arrives(&mut imap, "<counted@test>").await;
     // The parent of the last one is a folder that cannot be opened.
     for folder in ["\"Aunt M &- co\"", "\"a (b) \\\"c\\\"\"", "Sent", "Parent.Child"] {
-        match imap.ask(&format!("CREATE {folder}")).await {
+        match imap.run_command(&format!("CREATE {folder}")).await {
             Err(why) if why.to_string().contains("ALREADYEXISTS") => {}
             made => drop(made.unwrap()),
         }
-        imap.ask(&format!("UID COPY {number} {folder}")).await.unwrap();
+        imap.run_command(&format!("UID COPY {number} {folder}")).await.unwrap();
     }
     assert_eq!(mailboxes::count(&mut imap).await, Ok(5));
     let maildir = stage.folder("volume").join("boxes/marie/Maildir");
@@ -301,11 +301,11 @@ async fn the_mail_probe_sends_reads_and_deletes_a_message() {
     let wrong = Probe::Mail(Box::new(probe(ip, &paper, "marie", "wrong")));
     let result = wrong.run(&mail, ip, &stage.engine).await;
     assert_eq!(result.healthy, Some(false));
-    assert!(result.trouble.starts_with("submission: ") && !result.trouble.contains("wrong"), "{result}");
+    assert!(result.problem.starts_with("submission: ") && !result.problem.contains("wrong"), "{result}");
     let stranger = Probe::Mail(Box::new(probe(ip, &crate::engine::mail_fixture::paper(), "marie", "sesame")));
     let result = stranger.run(&mail, ip, &stage.engine).await;
-    assert!(result.trouble.contains("certificate"), "another authority: {result}");
-    let greeting = Probe::Greeting { port: 25, begins: "220 ".into(), limit: PATIENCE };
+    assert!(result.problem.contains("certificate"), "another authority: {result}");
+    let greeting = Probe::Greeting { port: 25, prefix: "220 ".into(), timeout: PATIENCE };
     assert_eq!(greeting.run(&mail, ip, &stage.engine).await.healthy, Some(true));
 }
 
@@ -378,7 +378,7 @@ async fn changed_mail_accounts_apply_without_a_restart() {
     assert!(refused.contains("IMAP says `NO "), "{refused}");
     assert!(inbox(ip, &paper, "paul", "open it").await.is_err());
     inbox(ip, &paper, "lea", "new").await.unwrap();
-    while gone.ask("NOOP").await.is_ok() || stolen.ask("NOOP").await.is_ok() {
+    while gone.run_command("NOOP").await.is_ok() || stolen.run_command("NOOP").await.is_ok() {
         assert!(
             begun.elapsed() < PATIENCE,
             "who has lost account or password stays logged in: {}",
@@ -398,7 +398,7 @@ async fn changed_mail_accounts_apply_without_a_restart() {
     assert!(to("contact@example.org").await.starts_with("550"));
     let now = stage.engine.find(&name("mail")).await.unwrap().unwrap();
     assert_eq!((now.pid, now.started_at), (running.pid, running.started_at), "no restart");
-    session.ask("NOOP").await.expect("an open session survives");
+    session.run_command("NOOP").await.expect("an open session survives");
     let other = MailConfig { message_max_bytes: 2_000_000, ..after.clone() };
     write_config(&config_folder(&stage), &other).unwrap();
     while !took(&stage, 2).await {
@@ -406,7 +406,7 @@ async fn changed_mail_accounts_apply_without_a_restart() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     tokio::time::sleep(Duration::from_secs(1)).await;
-    session.ask("NOOP").await.expect("also when Dovecot reads its settings again");
+    session.run_command("NOOP").await.expect("also when Dovecot reads its settings again");
 
     // An incomplete set of files changes nothing.
     let folder = config_folder(&stage);
@@ -548,7 +548,7 @@ async fn a_renewed_certificate_is_used_for_new_sessions_without_ending_others() 
         assert!(begun.elapsed() < PATIENCE, "the new certificate is never shown: {}", log(&stage).await);
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    session.ask("NOOP").await.expect("a session of the old certificate goes on");
+    session.run_command("NOOP").await.expect("a session of the old certificate goes on");
     assert!(sender.deliver("marie@example.org", "<across@renewal>").await.starts_with("250"));
     arrives(&mut session, "<across@renewal>").await;
 }

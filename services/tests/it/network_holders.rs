@@ -40,7 +40,7 @@ async fn end(stage: &TestEngine) {
 async fn stand_by(engine: &Engine) {
     engine.allow_network_holders([plan().service]);
     assert_eq!(engine.prepare(&plan()).await, Readiness::Ready);
-    engine.tend_network_holders(|_| true, || false).await.unwrap();
+    engine.maintain_network_holders(|_| true, || false).await.unwrap();
 }
 
 #[tokio::test]
@@ -58,14 +58,14 @@ async fn each_start_joins_a_network_that_is_ready_and_unused() {
     let own = docker(&stage, &["exec", &started.id, "sh", "-c", "echo $(hostname) $(hostname -i)"]);
     assert_eq!(own, format!("{} {}", plan().hostname, started.address.unwrap()));
     let next_daemon = Engine::connect(stage.config.clone()).await.unwrap();
-    next_daemon.tend_network_holders(|_| true, || false).await.unwrap();
+    next_daemon.maintain_network_holders(|_| true, || false).await.unwrap();
     assert_eq!(next_daemon.list().await.unwrap(), [started], "a running service keeps its network");
 
     end(&stage).await;
     assert!(engine.start(&notes, 2).await.unwrap().address.is_some());
     assert_ne!(holder_pid(&stage), first);
     end(&stage).await;
-    engine.tend_network_holders(|_| false, || false).await.unwrap();
+    engine.maintain_network_holders(|_| false, || false).await.unwrap();
     assert_eq!(holder_pid(&stage), 0);
     engine.remove(&notes).await.unwrap();
     assert_eq!(holder(&stage), "");
@@ -88,13 +88,13 @@ async fn a_service_recovers_from_what_a_person_does_to_its_holder() {
     }
 
     docker(&stage, &["rm", &holder(&stage)]);
-    engine.tend_network_holders(|_| true, || false).await.unwrap_err();
+    engine.maintain_network_holders(|_| true, || false).await.unwrap_err();
     stand_by(engine).await;
     assert_ne!(holder_pid(&stage), 0);
 
     let without = EngineConfig { has_network_holders: false, ..stage.config.clone() };
     let without = Engine::connect(without).await.unwrap();
-    without.tend_network_holders(|_| true, || false).await.unwrap();
+    without.maintain_network_holders(|_| true, || false).await.unwrap();
     stand_by(&without).await;
     assert_eq!(holder(&stage), "");
 
@@ -134,7 +134,7 @@ async fn the_holders_of_standbys_wait_while_the_engine_is_busy() {
     engine.allow_network_holders([plan().service]);
     assert_eq!(engine.prepare(&plan()).await, Readiness::Ready);
     for is_busy in [true, false] {
-        engine.tend_network_holders(|_| true, || is_busy).await.unwrap();
+        engine.maintain_network_holders(|_| true, || is_busy).await.unwrap();
         assert_eq!(holder_pid(&stage) == 0, is_busy);
     }
     engine.remove(&name("notes")).await.unwrap();
@@ -155,7 +155,7 @@ async fn a_holder_that_has_restarted_without_an_answer_serves_one_start() {
             assert!(engine.start(&notes, epoch).await.unwrap_err().is_temporary());
         }
         docker(&stage, &["restart", &holder(&stage)]);
-        engine.tend_network_holders(|_| false, || false).await.unwrap();
+        engine.maintain_network_holders(|_| false, || false).await.unwrap();
         assert!(engine.start(&notes, epoch).await.unwrap().address.is_some());
         end(&stage).await;
     }

@@ -2,9 +2,9 @@
 //! works or has failed. Everything here blocks.
 
 use super::activity::{Requests, TrackedDevice};
-use super::loop_device::{DeviceError, RELEASE_MAX, VolumePaths, is_formatted};
+use super::loop_device::{DeviceError, RELEASE_TIMEOUT, VolumePaths, is_formatted};
 use super::primary::Primary;
-use super::watchdog::{BEAT, Watch, Watchdog};
+use super::watchdog::{HEARTBEAT_INTERVAL, Watch, Watchdog};
 use super::{fuse_export, loop_device};
 use crate::device::Device;
 use crate::fuse_export::ExportSession;
@@ -22,11 +22,9 @@ use thermidor_model::VolumeName;
 use thermidor_replication::PrimaryEvent;
 
 /// A volume process that is silent for this long is stuck, and its FUSE connection is aborted.
-#[deprecated = "STALL_MAX=>STALL_TIMEOUT"]
-pub const STALL_MAX: Duration = Duration::from_secs(10);
+pub const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a lease may have ended before the watchdog acts; the process itself should be faster.
-#[deprecated = "UNLEASED_MAX=>UNLEASED_TIMEOUT"]
-pub const UNLEASED_MAX: Duration = Duration::from_secs(2);
+pub const UNLEASED_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a second attempt to detach waits for programs that use the volume; the service is down meanwhile.
 const SECOND_DETACH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -168,8 +166,8 @@ impl AttachedDevice {
             lease_page: attachment.lease_page.clone(),
             service: attachment.service.clone(),
             epoch: attachment.service_epoch,
-            stall_max_ms: slowness::stretched(STALL_MAX).as_millis() as u64,
-            unleased_max_ms: UNLEASED_MAX.as_millis() as u64,
+            stall_timeout_ms: slowness::stretched(STALL_TIMEOUT).as_millis() as u64,
+            unleased_timeout_ms: UNLEASED_TIMEOUT.as_millis() as u64,
         };
         let watchdog = Watchdog::start(&attachment.watchdog, &watch).map_err(AttachError::Watchdog)?;
 
@@ -188,7 +186,7 @@ impl AttachedDevice {
     /// the first call fails and the device stays attached. The next call detaches it anyway, and programs that still
     /// use it get errors: a forgotten shell must not block a move.
     pub fn detach(&mut self) -> Result<(), AttachError> {
-        let timeout = if self.refused { SECOND_DETACH_TIMEOUT } else { RELEASE_MAX };
+        let timeout = if self.refused { SECOND_DETACH_TIMEOUT } else { RELEASE_TIMEOUT };
         match self.paths.detach_within(timeout) {
             Ok(()) => {}
             Err(e) if e.is_in_use() && self.refused => return self.detach_in_use(&e),
@@ -311,14 +309,14 @@ fn cut(primary: &Primary, paths: &VolumePaths, minor: u32, reason: &str) {
 fn send_heartbeats(mut watchdog: Watchdog, primary: &Primary, ended: &AtomicBool) {
     let mut last_beats = None;
     while !ended.load(Ordering::Acquire) {
-        let beats = primary.view().beats;
+        let beats = primary.view().ticks;
         if last_beats != Some(beats) {
             last_beats = Some(beats);
-            if let Err(e) = watchdog.beat() {
+            if let Err(e) = watchdog.send_heartbeat() {
                 tracing::warn!(error = %e, "the watchdog has ended unexpectedly");
                 return;
             }
         }
-        std::thread::park_timeout(BEAT);
+        std::thread::park_timeout(HEARTBEAT_INTERVAL);
     }
 }

@@ -33,8 +33,7 @@ const SLOW_TIMEOUT: Duration = Duration::from_secs(60);
 const TRIM_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The longest time before [`Request::Await`] is answered.
-#[deprecated = "AWAIT_MAX=>AWAIT_TIMEOUT"]
-pub const AWAIT_MAX: Duration = Duration::from_secs(2);
+pub const AWAIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A request of the daemon.
 #[expect(clippy::large_enum_variant, reason = "it lives for one request")]
@@ -181,8 +180,8 @@ pub struct Status {
     pub scrub: Option<ScrubRecord>,
     /// Why the image is smaller than the volume should be.
     #[serde(default)]
-    #[deprecated = "short=>growth_error"]
-    pub short: Option<String>,
+    #[serde(rename = "short")]
+    pub growth_error: Option<String>,
     /// See [`ReplicaReport`].
     #[serde(default)]
     pub unproved: bool,
@@ -219,11 +218,11 @@ impl Status {
             status.replicas.iter().map(|(node, r)| (*node, r.connected, r.counted)).collect::<Vec<_>>()
         };
         let summary = |s: &Self| {
-            let errors = (s.fenced.clone(), s.short.clone(), s.blocked_port.clone());
+            let errors = (s.fenced.clone(), s.growth_error.clone(), s.blocked_port.clone());
             (s.pid, s.state.clone(), s.epoch, s.mounted.clone(), s.set_version, s.unproved, errors)
         };
         let scrub_summary = |s: &Self| {
-            s.scrub.as_ref().map(|e| (e.pass, e.running, e.asked, e.repaired_ever, e.open.clone()))
+            s.scrub.as_ref().map(|e| (e.pass, e.running, e.is_requested, e.repaired_ever, e.open.clone()))
         };
 
         summary(self) == summary(other)
@@ -247,7 +246,7 @@ impl Status {
             behind_bytes: if self.state == ReplicaState::Active { 0 } else { self.behind_bytes },
             used_bytes: self.used_bytes,
             // An image that is still growing would soon be longer than reported.
-            not_grown_bytes: self.short.as_ref().map_or(0, |_| self.size_bytes),
+            not_grown_bytes: self.growth_error.as_ref().map_or(0, |_| self.size_bytes),
             resyncs: self.resyncs(),
             scrub: self.scrub.clone(),
             unproved: self.unproved,
@@ -364,9 +363,12 @@ impl VolumeControl {
 
     /// Waits until the status differs from `seen`, for up to [`AWAIT_TIMEOUT`]. A caller that goes on waiting
     /// passes the last answer, and the same `connection`.
-    #[deprecated = "changed=>wait_for_change"]
-    pub async fn changed(&self, seen: &Status, connection: &mut Connection) -> Result<Status, ControlError> {
-        let timeout = AWAIT_MAX + slowness::stretched(QUICK_TIMEOUT);
+    pub async fn wait_for_change(
+        &self,
+        seen: &Status,
+        connection: &mut Connection,
+    ) -> Result<Status, ControlError> {
+        let timeout = AWAIT_TIMEOUT + slowness::stretched(QUICK_TIMEOUT);
         match self.send_over(connection, &Request::Await(seen.clone()), timeout).await? {
             Reply::Status(status) => Ok(status),
             other => Err(self.unexpected_reply(&other)),

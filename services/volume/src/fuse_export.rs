@@ -94,8 +94,7 @@ impl Drop for ExportSession {
 }
 
 /// Makes the kernel read the size again.
-#[deprecated = "resized=>notify_resized"]
-pub fn resized(notifier: &Notifier) -> io::Result<()> {
+pub fn notify_resized(notifier: &Notifier) -> io::Result<()> {
     // A negative offset invalidates only the attributes.
     notifier.inval_inode(FILE_INODE, -1, 0)
 }

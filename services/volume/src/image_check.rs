@@ -30,8 +30,8 @@ pub struct ImageCheck {
     /// Extents that were read.
     pub done: u64,
     /// The number of extents in the image, or 0 if it is not known yet.
-    #[deprecated = "of=>total"]
-    pub of: u64,
+    #[serde(rename = "of")]
+    pub total: u64,
     /// Lost parts, in their order on the device.
     pub lost: Vec<LostPart>,
     /// Lost extents that are not listed.
@@ -110,7 +110,7 @@ impl ImageCheck {
     /// disk.
     pub(super) fn of_image(image: &Image, written_count: u64) -> Self {
         Self {
-            of: image.size_bytes().div_ceil(EXTENT_BYTES),
+            total: image.size_bytes().div_ceil(EXTENT_BYTES),
             is_older: image.header().count < written_count,
             ..Self::default()
         }
@@ -130,7 +130,7 @@ impl ImageCheck {
     /// Reads further extents for a moment. Fails if the whole disk has stopped reading, rather than one sector.
     pub(super) fn read_more(&mut self, image: &Image) -> io::Result<()> {
         let began = Instant::now();
-        while self.done < self.of && began.elapsed() < PROGRESS_INTERVAL {
+        while self.done < self.total && began.elapsed() < PROGRESS_INTERVAL {
             let extent = self.done;
             let scan = image.scrub_extent(extent);
             if scan.hash.is_none() {
@@ -157,7 +157,7 @@ mod tests {
 
     fn read(image: &Image) -> ImageCheck {
         let mut check = ImageCheck::of_image(image, image.durable_count());
-        while check.done < check.of {
+        while check.done < check.total {
             check.read_more(image).unwrap();
         }
         check

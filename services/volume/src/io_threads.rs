@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use thermidor_model::scrub::ScrubRecord;
-use thermidor_replication::{LocalEffect, LocalEvent, PieceHashes, Pieces};
+use thermidor_replication::{ChunkHashes, Chunks, LocalEffect, LocalEvent};
 
 /// The longest queue of a thread; the protocol has only a few jobs outstanding.
 const JOBS_MAX: usize = 256;
@@ -45,7 +45,7 @@ pub struct Disk {
 
 /// The primary's side of a comparison. The thread that hashes fills it before it compares.
 #[derive(Debug, Default)]
-pub struct LocalHashes(Arc<Mutex<BTreeMap<u64, io::Result<PieceHashes>>>>);
+pub struct LocalHashes(Arc<Mutex<BTreeMap<u64, io::Result<ChunkHashes>>>>);
 
 /// Two threads write headers; an older one must not overwrite a newer one.
 #[derive(Debug, Default)]
@@ -78,8 +78,8 @@ const HASH_QUEUE: usize = 2;
 const SCRUB_QUEUE: usize = 3;
 
 /// The message for a full disk.
-#[deprecated = "FULL=>DISK_FULL_MESSAGE"]
-pub(super) const FULL: &str = "the disk is full: free some space, and this replica resumes automatically";
+pub(super) const DISK_FULL_MESSAGE: &str =
+    "the disk is full: free some space, and this replica resumes automatically";
 
 /// The message for an error of the disk.
 pub(super) fn error_text(error: &io::Error) -> String {
@@ -87,15 +87,18 @@ pub(super) fn error_text(error: &io::Error) -> String {
 }
 
 /// The protocol's event for an error of the disk.
-#[deprecated = "failed=>failure_event"]
-pub(super) fn failed(error: &io::Error) -> LocalEvent {
+pub(super) fn failure_event(error: &io::Error) -> LocalEvent {
     LocalEvent::Failed { error: error_text(error) }
 }
 
 /// The event for a failed write or sync. If the disk is full, the image is as after a crash. Marks and headers may
 /// fail for that reason too, on file systems that write everything to a new place.
 fn failed_write(error: &io::Error) -> LocalEvent {
-    if is_full_disk(error) { LocalEvent::Full { error: FULL.into() } } else { failed(error) }
+    if is_full_disk(error) {
+        LocalEvent::Full { error: DISK_FULL_MESSAGE.into() }
+    } else {
+        failure_event(error)
+    }
 }
 
 fn run_jobs(image: &Image, jobs: &Receiver<Job>) {
@@ -179,7 +182,8 @@ impl Disk {
                 let unwritten = self.unwritten.clone();
                 self.queue(SYNC_QUEUE, move |image| {
                     unwritten.store(0, Ordering::Relaxed);
-                    let written = writer(image, &mut || image.note(|h| h.image = header.clone()));
+                    let written =
+                        writer(image, &mut || image.update_without_sync(|h| h.image = header.clone()));
                     let synced = written.and_then(|()| image.sync());
                     respond(synced.map_or_else(fail, |()| LocalEvent::Synced { id }));
                 });
@@ -263,7 +267,7 @@ impl Disk {
     pub fn hash(
         &self,
         extents: Vec<u64>,
-        respond: impl FnOnce(io::Result<Vec<(u64, PieceHashes)>>) + Send + 'static,
+        respond: impl FnOnce(io::Result<Vec<(u64, ChunkHashes)>>) + Send + 'static,
     ) {
         self.queue(HASH_QUEUE, move |image| {
             let hashes =
@@ -286,14 +290,14 @@ impl Disk {
     pub fn compare(
         &self,
         ours: LocalHashes,
-        theirs: Vec<(u64, PieceHashes)>,
-        respond: impl FnOnce(BTreeMap<u64, Pieces>) + Send + 'static,
+        theirs: Vec<(u64, ChunkHashes)>,
+        respond: impl FnOnce(BTreeMap<u64, Chunks>) + Send + 'static,
     ) {
         self.queue(HASH_QUEUE, move |image| {
             let mut ours = std::mem::take(&mut *ours.0.lock());
             let differing = theirs.iter().map(|(extent, theirs)| match ours.remove(extent) {
                 Some(ours) => (*extent, image.differing_pieces(*extent, ours, theirs)),
-                None => (*extent, Pieces::ALL),
+                None => (*extent, Chunks::ALL),
             });
             respond(differing.collect());
         });
@@ -378,7 +382,7 @@ mod tests {
         let hashes = receiver.recv().unwrap();
 
         let (sender, receiver) = channel();
-        for (requested, expected) in [(vec![0], Pieces::NONE), (vec![], Pieces::ALL)] {
+        for (requested, expected) in [(vec![0], Chunks::NONE), (vec![], Chunks::ALL)] {
             let ours = disk.begin_comparison(requested);
             let sender = sender.clone();
             disk.compare(ours, hashes.clone(), move |differing| sender.send(differing).unwrap());
@@ -467,7 +471,7 @@ mod tests {
     #[test]
     fn a_disk_is_full_and_not_failed_whether_a_write_or_a_sync_notices() {
         use crate::image::direct_read::sync_error;
-        let full = LocalEvent::Full { error: FULL.into() };
+        let full = LocalEvent::Full { error: DISK_FULL_MESSAGE.into() };
         let no_space = || std::fs::write("/dev/full", "x").unwrap_err();
         assert_eq!(failed_write(&no_space()), full);
         assert_eq!(failed_write(&sync_error(no_space())), full);

@@ -5,7 +5,7 @@ use super::control::Refused;
 use super::image::direct_read::finish_writes;
 use super::image::{Image, ImageError};
 use super::image_check::{CheckOptions, CheckStage, ImageCheck};
-use super::io_threads::FULL;
+use super::io_threads::DISK_FULL_MESSAGE;
 use super::role::{Process, Role, RoleState};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -61,7 +61,7 @@ impl RoleState {
             return refused("another radiator has all data, so the home replaces this replica automatically");
         }
         if self.disk.as_ref().is_some_and(|(_, disk)| disk.is_full()) {
-            return refused(FULL);
+            return refused(DISK_FULL_MESSAGE);
         }
         if !self.has_failed() {
             return refused("the replica here works, or will work again automatically");
@@ -132,7 +132,7 @@ impl Process {
 
     /// Reads the whole image, unless that was done before.
     async fn read_failed_image(&self, id: ReplicaId, check: &mut ImageCheck) -> Result<(), String> {
-        if check.of > 0 {
+        if check.total > 0 {
             return Ok(());
         }
 
@@ -145,7 +145,7 @@ impl Process {
         }
 
         *check = ImageCheck::of_image(&image, self.written_count());
-        while check.done < check.of {
+        while check.done < check.total {
             self.publish_image_check(check);
             let image = image.clone();
             let mut next = check.clone();

@@ -17,8 +17,7 @@ use thermidor_host::mountinfo;
 use thermidor_model::SnapshotName;
 
 /// How long to wait until a loop device is released, or a mount is no longer busy.
-#[deprecated = "RELEASE_MAX=>RELEASE_TIMEOUT"]
-pub(super) const RELEASE_MAX: Duration = Duration::from_secs(5);
+pub(super) const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait when a device is removed by force. If it is held, it disappears with its last user.
 const FORCED_RELEASE_TIMEOUT: Duration = Duration::from_millis(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -47,12 +46,8 @@ const CONNECTIONS: &str = "/sys/fs/fuse/connections";
 pub enum DeviceError {
     #[error("{step} failed for {path}")]
     Step { step: &'static str, path: PathBuf, source: io::Error },
-    #[error("{tool} failed: {words}")]
-    Tool {
-        tool: &'static str,
-        #[deprecated = "words=>stderr"]
-        words: String,
-    },
+    #[error("{tool} failed: {stderr}")]
+    Tool { tool: &'static str, stderr: String },
     #[error(
         "{0} is still in use after unmounting: another mount namespace (a container?) holds a copy of the mount"
     )]
@@ -72,8 +67,7 @@ impl DeviceError {
     }
 }
 
-#[deprecated = "step=>step_error"]
-pub(super) fn step<'a>(step: &'static str, path: &'a Path) -> impl Fn(io::Error) -> DeviceError + 'a {
+pub(super) fn step_error<'a>(step: &'static str, path: &'a Path) -> impl Fn(io::Error) -> DeviceError + 'a {
     move |source| DeviceError::Step { step, path: path.into(), source }
 }
 
@@ -112,21 +106,21 @@ impl VolumePaths {
     pub fn clean(&self) -> Result<(), DeviceError> {
         let fuse = self.fuse();
         let mnt = self.mount();
-        std::fs::create_dir_all(&self.dir).map_err(step("creating the folder", &self.dir))?;
+        std::fs::create_dir_all(&self.dir).map_err(step_error("creating the folder", &self.dir))?;
         // This comes before anything is mounted below the folder, because it would hide those mounts.
-        mountinfo::make_shared(&self.dir).map_err(step("sharing mounts", &self.dir))?;
+        mountinfo::make_shared(&self.dir).map_err(step_error("sharing mounts", &self.dir))?;
         mount_fusectl();
         self.remove_leftovers()?;
 
         for point in [&mnt, &fuse] {
             match std::fs::create_dir(point) {
                 Err(e) if e.kind() == io::ErrorKind::AlreadyExists => {}
-                other => other.map_err(step("creating the folder", point))?,
+                other => other.map_err(step_error("creating the folder", point))?,
             }
         }
 
         let is_immutable =
-            mountinfo::set_immutable(&mnt, true).map_err(step("protecting the mountpoint", &mnt))?;
+            mountinfo::set_immutable(&mnt, true).map_err(step_error("protecting the mountpoint", &mnt))?;
         if !is_immutable {
             tracing::warn!(path = %mnt.display(), "this file system can't make the mountpoint immutable: files written there while the volume is not mounted would be hidden later");
         }
@@ -143,8 +137,8 @@ impl VolumePaths {
         match std::fs::read_dir(&snapshots) {
             Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {}
             other => {
-                for entry in other.map_err(step("listing snapshots", &snapshots))? {
-                    let dir = entry.map_err(step("listing snapshots", &snapshots))?.path();
+                for entry in other.map_err(step_error("listing snapshots", &snapshots))? {
+                    let dir = entry.map_err(step_error("listing snapshots", &snapshots))?.path();
                     Self { dir }.remove_leftovers_here()?;
                 }
             }
@@ -157,26 +151,26 @@ impl VolumePaths {
         let mnt = self.mount();
 
         // The abort comes first, so that programs that hang in this mount are released, and unmounting cannot hang.
-        if let Some(stale) = mountinfo::mount_at(&fuse).map_err(step("reading mounts", &fuse))?
+        if let Some(stale) = mountinfo::mount_at(&fuse).map_err(step_error("reading mounts", &fuse))?
             && stale.kind.starts_with("fuse")
         {
-            abort(&fuse, stale.minor).map_err(step("aborting the old connection", &fuse))?;
+            abort(&fuse, stale.minor).map_err(step_error("aborting the old connection", &fuse))?;
             self.thaw();
         }
 
-        mountinfo::unmount_all(&mnt, true).map_err(step("unmounting", &mnt))?;
+        mountinfo::unmount_all(&mnt, true).map_err(step_error("unmounting", &mnt))?;
         // The loop devices are detached while the export is mounted, because its path identifies them.
-        for old in loops_of(&self.exported()).map_err(step("listing loop devices", &fuse))? {
+        for old in loops_of(&self.exported()).map_err(step_error("listing loop devices", &fuse))? {
             detach_loop(&old)?;
         }
-        mountinfo::unmount_all(&fuse, true).map_err(step("unmounting the export", &fuse))
+        mountinfo::unmount_all(&fuse, true).map_err(step_error("unmounting the export", &fuse))
     }
 
     /// Removes every mount of this volume when its process ends.
     pub fn unmount_everything(&self) -> Result<(), DeviceError> {
         self.remove_leftovers()?;
         // The folder was bound onto itself if mounts were not shared.
-        mountinfo::unmount_all(&self.dir, true).map_err(step("unmounting", &self.dir))
+        mountinfo::unmount_all(&self.dir, true).map_err(step_error("unmounting", &self.dir))
     }
 
     /// Removes every mount, and the mountpoint's protection, so that the folder can be deleted.
@@ -184,7 +178,7 @@ impl VolumePaths {
         self.unmount_everything()?;
         let mnt = self.mount();
         if mnt.exists() {
-            mountinfo::set_immutable(&mnt, false).map_err(step("freeing the mountpoint", &mnt))?;
+            mountinfo::set_immutable(&mnt, false).map_err(step_error("freeing the mountpoint", &mnt))?;
         }
         Ok(())
     }
@@ -232,7 +226,7 @@ impl VolumePaths {
     fn set_up_loop(&self, device: &str) -> Result<PathBuf, DeviceError> {
         let exported = self.exported();
         let arguments = ["--show", "--direct-io=on", device].map(OsStr::new);
-        tool("losetup", arguments.into_iter().chain([exported.as_os_str()])).map(PathBuf::from)
+        run_tool("losetup", arguments.into_iter().chain([exported.as_os_str()])).map(PathBuf::from)
     }
 
     /// The numbers that all snapshots of this one's volume prefer. restic records each file's device, so with another
@@ -248,14 +242,14 @@ impl VolumePaths {
         let flags = extra_flags | MountFlags::NOATIME | MountFlags::NODEV | MountFlags::NOSUID;
         mount(device, &mnt, "ext4", flags, MOUNT_DATA).map_err(|e| match e {
             Errno::UCLEAN | Errno::BADMSG | Errno::INVAL => DeviceError::Damaged(e.into()),
-            _ => step("mounting", &mnt)(e.into()),
+            _ => step_error("mounting", &mnt)(e.into()),
         })
     }
 
     /// Unmounts and releases the loop device, and waits until it is gone. This needs the export, so remove that
     /// afterwards.
     pub fn detach(&self) -> Result<(), DeviceError> {
-        self.detach_within(RELEASE_MAX)
+        self.detach_within(RELEASE_TIMEOUT)
     }
 
     /// Like [`Self::detach`], with another timeout for programs that use the volume.
@@ -264,7 +258,7 @@ impl VolumePaths {
         let deadline = Instant::now() + timeout;
         while let Err(e) = mountinfo::unmount_all(&mnt, false) {
             if e.raw_os_error() != Some(libc::EBUSY) || Instant::now() > deadline {
-                return Err(step("unmounting", &mnt)(e));
+                return Err(step_error("unmounting", &mnt)(e));
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -278,13 +272,13 @@ impl VolumePaths {
     pub fn freeze(&self) -> Result<Option<File>, DeviceError> {
         let mnt = self.mount();
         let exported = self.exported();
-        if mountinfo::mount_at(&mnt).map_err(step("reading mounts", &mnt))?.is_none() {
-            let devices = loops_of(&exported).map_err(step("listing loop devices", &exported))?;
+        if mountinfo::mount_at(&mnt).map_err(step_error("reading mounts", &mnt))?.is_none() {
+            let devices = loops_of(&exported).map_err(step_error("listing loop devices", &exported))?;
             let Some(device) = devices.first() else { return Ok(None) };
             self.mount_device(device, MountFlags::empty())?;
         }
 
-        let root = self.mounted_root().map_err(step("opening the volume", &mnt))?;
+        let root = self.mounted_root().map_err(step_error("opening the volume", &mnt))?;
         if let Some(root) = &root {
             fsfreeze("--freeze", root)?;
         }
@@ -309,7 +303,7 @@ impl VolumePaths {
     /// Detaches a failed device without waiting for anything that needs it.
     pub fn detach_by_force(&self) -> Result<(), DeviceError> {
         let mnt = self.mount();
-        mountinfo::unmount_all(&mnt, true).map_err(step("unmounting", &mnt))?;
+        mountinfo::unmount_all(&mnt, true).map_err(step_error("unmounting", &mnt))?;
         self.release_loops(FORCED_RELEASE_TIMEOUT)
     }
 
@@ -317,7 +311,7 @@ impl VolumePaths {
         let exported = self.exported();
         let deadline = Instant::now() + timeout;
         loop {
-            let devices = loops_of(&exported).map_err(step("listing loop devices", &exported))?;
+            let devices = loops_of(&exported).map_err(step_error("listing loop devices", &exported))?;
             let Some(device) = devices.first() else { return Ok(()) };
             for device in &devices {
                 detach_loop(device)?;
@@ -354,7 +348,7 @@ pub fn thaw(root: &File) {
 /// Runs `fsfreeze` on an open folder, because its path may lead elsewhere by now.
 fn fsfreeze(what: &str, root: &File) -> Result<(), DeviceError> {
     let path = format!("/proc/{}/fd/{}", std::process::id(), root.as_raw_fd());
-    tool("fsfreeze", [OsStr::new(what), OsStr::new(&path)]).map(drop)
+    run_tool("fsfreeze", [OsStr::new(what), OsStr::new(&path)]).map(drop)
 }
 
 fn make_file_system(device: &Path, size_bytes: u64) -> Result<(), DeviceError> {
@@ -369,7 +363,7 @@ fn make_file_system(device: &Path, size_bytes: u64) -> Result<(), DeviceError> {
     let journal = format!("size={journal_mib}");
     let options = "lazy_itable_init=1,lazy_journal_init=1";
     let fixed = ["-q", "-F", "-m", "0", "-i", "16384", "-e", "remount-ro", "-E", options, "-J", &journal];
-    tool("mkfs.ext4", fixed.iter().map(OsStr::new).chain([device.as_os_str()])).map(|_| ())
+    run_tool("mkfs.ext4", fixed.iter().map(OsStr::new).chain([device.as_os_str()])).map(|_| ())
 }
 
 /// The search path for system tools.
@@ -387,16 +381,16 @@ pub(super) fn tool_command(name: &str) -> Command {
 }
 
 /// Runs a system tool and returns its output.
-#[deprecated = "tool=>run_tool"]
-pub(super) fn tool<'a>(
+pub(super) fn run_tool<'a>(
     name: &'static str,
     arguments: impl IntoIterator<Item = &'a OsStr>,
 ) -> Result<String, DeviceError> {
-    let output = tool_command(name).args(arguments).output().map_err(step("starting", Path::new(name)))?;
+    let output =
+        tool_command(name).args(arguments).output().map_err(step_error("starting", Path::new(name)))?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).trim().to_string());
     }
-    Err(DeviceError::Tool { tool: name, words: String::from_utf8_lossy(&output.stderr).trim().to_string() })
+    Err(DeviceError::Tool { tool: name, stderr: String::from_utf8_lossy(&output.stderr).trim().to_string() })
 }
 
 /// The loop devices on a file, recognised by the path they were given.
@@ -427,8 +421,8 @@ fn detach_loop(device: &Path) -> Result<(), DeviceError> {
         _ => {}
     }
 
-    match tool("losetup", [OsStr::new("-d"), device.as_os_str()]) {
-        Err(DeviceError::Tool { words, .. }) if words.contains("No such device") => Ok(()),
+    match run_tool("losetup", [OsStr::new("-d"), device.as_os_str()]) {
+        Err(DeviceError::Tool { stderr, .. }) if stderr.contains("No such device") => Ok(()),
         other => other.map(|_| ()),
     }
 }
@@ -495,12 +489,12 @@ mod tests {
         File::create(paths.exported()).unwrap().set_len(MIB).unwrap();
         // A snapshot leaves its device behind, free.
         paths.make_loop_among(paths.snapshot_loops()).unwrap();
-        paths.release_loops(RELEASE_MAX).unwrap();
+        paths.release_loops(RELEASE_TIMEOUT).unwrap();
 
         let exists = |number: &u32| Path::new(SYS_BLOCK).join(format!("loop{number}")).exists();
         let low_devices = (0..SNAPSHOT_LOOPS.start).filter(exists).count();
         let taken: Vec<_> = (0..=low_devices).map(|_| paths.make_loop()).collect();
-        paths.release_loops(RELEASE_MAX).unwrap();
+        paths.release_loops(RELEASE_TIMEOUT).unwrap();
 
         for device in taken.into_iter().map(Result::unwrap) {
             let number = device.to_str().unwrap().strip_prefix("/dev/loop").unwrap().parse().unwrap();
@@ -545,7 +539,7 @@ mod tests {
 
     #[test]
     fn the_output_of_a_failed_tool_is_in_the_error() {
-        let error = tool("losetup", [OsStr::new("--find"), OsStr::new("/nonexistent/file")]).unwrap_err();
+        let error = run_tool("losetup", [OsStr::new("--find"), OsStr::new("/nonexistent/file")]).unwrap_err();
         assert!(error.to_string().contains("/nonexistent/file"), "{error}");
     }
 }

@@ -20,14 +20,13 @@ const RELEASE_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) async fn release_periodically() {
     loop {
         tick(RELEASE_INTERVAL).await;
-        release();
+        release_free_memory();
     }
 }
 
 /// Returns this process's free memory to the kernel.
 #[allow(unsafe_code, reason = "only glibc has this call")]
-#[deprecated = "release=>release_free_memory"]
-pub fn release() {
+pub fn release_free_memory() {
     // SAFETY: the call locks the heap, and touches only free blocks. Its result says whether there were any.
     unsafe { libc::malloc_trim(0) };
 }

@@ -2,7 +2,7 @@
 //! the daemon.
 
 use super::Propose;
-use super::control::{AWAIT_MAX, Refused, Reply, Request, Status, read_line, socket, write_line};
+use super::control::{AWAIT_TIMEOUT, Refused, Reply, Request, Status, read_line, socket, write_line};
 use super::image::delete;
 use super::loop_device::VolumePaths;
 use super::role::Process;
@@ -62,8 +62,7 @@ pub struct VolumeOptions {
     /// The speed of the search for bit rot.
     pub pace: Pace,
     /// How often the file system is trimmed.
-    #[deprecated = "trim_every=>trim_interval"]
-    pub trim_every: Duration,
+    pub trim_interval: Duration,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -151,10 +150,10 @@ pub async fn run(options: VolumeOptions) -> Result<(), ProcessError> {
     let process = Arc::new(Process::new(options, paths));
     let tasks = [
         tokio::spawn(process.clone().remove_cut_off_device()),
-        tokio::spawn(process.clone().look_after_snapshots()),
+        tokio::spawn(process.clone().maintain_snapshots()),
         tokio::spawn(process.clone().grow_when_needed()),
         tokio::spawn(process.clone().reopen_when_space()),
-        tokio::spawn(process.clone().trim_at_times()),
+        tokio::spawn(process.clone().trim_periodically()),
         tokio::spawn(process.clone().watch_for_damage()),
         tokio::spawn(super::memory::release_periodically()),
         tokio::spawn(super::log_limit::keep_short(process.paths.dir.join("log"))),
@@ -240,7 +239,8 @@ impl Process {
             }
             let (true, Reply::Status(seen)) = (awaits, reply) else { return };
             // All volumes of a machine answer at the same moments, so they share the daemon's wake-up.
-            let remaining = AWAIT_MAX - Duration::from_nanos(boottime_ns() % AWAIT_MAX.as_nanos() as u64);
+            let remaining =
+                AWAIT_TIMEOUT - Duration::from_nanos(boottime_ns() % AWAIT_TIMEOUT.as_nanos() as u64);
             reply = tokio::select! {
                 status = self.wait_for_change(&seen, remaining) => Reply::Status(status),
                 _ = stream.read_u8() => return,
@@ -252,7 +252,7 @@ impl Process {
         match request {
             Request::Status => Ok(Reply::Status(self.status())),
             Request::Activity => Ok(Reply::Activity(self.activity())),
-            Request::Await(seen) => Ok(Reply::Status(self.wait_for_change(&seen, AWAIT_MAX).await)),
+            Request::Await(seen) => Ok(Reply::Status(self.wait_for_change(&seen, AWAIT_TIMEOUT).await)),
             Request::Configure(configuration) => {
                 // A running attach may depend on a decision of the home that is in this record, so this does not wait
                 // for the attach.
@@ -284,7 +284,7 @@ impl Process {
             Request::Check => self.check().await.map(|pass| Reply::Checking { pass }),
             Request::CheckImage(Some(options)) => self.begin_image_check(options).map(Reply::ImageCheck),
             Request::CheckImage(None) => self.image_check().map(Reply::ImageCheck),
-            Request::FullCheck(check) => self.ask_for_full_check(check).map(|()| Reply::Done),
+            Request::FullCheck(check) => self.request_full_check(check).map(|()| Reply::Done),
             Request::Quit => Ok(Reply::Done),
         }
     }

@@ -4,7 +4,7 @@
 use super::image::Image;
 use super::owner_lock::OwnerLock;
 use super::primary::{Primary, owner};
-use super::replica_session::{FrameHandler, Session, tune};
+use super::replica_session::{FrameHandler, Session, set_socket_options};
 use super::role::{Process, Role, RoleState};
 use super::{primary, replica_session, secondary};
 use bytes::Bytes;
@@ -103,7 +103,7 @@ pub async fn dial(
 async fn connect(link: &PeerTls, replica: NodeId, address: SocketAddr) -> io::Result<TlsStream<TcpStream>> {
     let handshake = async {
         let stream = TcpStream::connect(address).await?;
-        tune(&stream)?;
+        set_socket_options(&stream)?;
         let name = link.server_name.clone();
         let stream = TlsStream::from(TlsConnector::from(link.client.clone()).connect(name, stream).await?);
         if peer_node(link, &stream) == Some(replica) { Ok(stream) } else { Err(wrong_peer()) }
@@ -134,7 +134,7 @@ impl PrimaryFrameHandler {
 
     fn record_durable_snapshot(&self, is_kept: bool) {
         if let Some(primary) = self.primary.upgrade() {
-            primary.note_durable_snapshot(self.session, is_kept);
+            primary.record_durable_snapshot(self.session, is_kept);
         }
     }
 }
@@ -233,7 +233,7 @@ async fn accept(
     image: Arc<Image>,
     owner_lock: OwnerLock<secondary::SecondaryOwner>,
 ) -> io::Result<()> {
-    tune(&stream)?;
+    set_socket_options(&stream)?;
     let link = process.options.link.clone();
     let handshake = TlsAcceptor::from(link.server.clone()).accept(stream);
     let stream =

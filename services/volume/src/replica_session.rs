@@ -37,8 +37,7 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 const FETCH_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Sets the socket options for a session.
-#[deprecated = "tune=>set_socket_options"]
-pub fn tune(stream: &tokio::net::TcpStream) -> io::Result<()> {
+pub fn set_socket_options(stream: &tokio::net::TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     Ok(rustix::net::sockopt::set_tcp_user_timeout(stream, ACK_TIMEOUT.as_millis() as u32)?)
 }
@@ -70,8 +69,7 @@ impl Session {
     }
 
     /// Sends the writes that are held back for their flush.
-    #[deprecated = "hurry=>send_held"]
-    pub fn hurry(&self) {
+    pub fn send_held(&self) {
         self.wire.send_held(self.wire.queue.lock());
     }
 }

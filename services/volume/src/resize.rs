@@ -4,7 +4,7 @@
 use super::attachment::Grower;
 use super::fuse_export;
 use super::io_threads::Disk;
-use super::loop_device::{DeviceError, loops_of, step, tool};
+use super::loop_device::{DeviceError, loops_of, run_tool, step_error};
 use super::role::{Process, Role};
 use super::watched::next_change;
 use crate::device::{Device, Fault};
@@ -71,7 +71,7 @@ enum GrowError {
 impl GrowError {
     fn of_the_file_system(error: DeviceError) -> Self {
         match error {
-            DeviceError::Tool { words, .. } if words.contains("Permission denied") => Self::Withheld,
+            DeviceError::Tool { stderr, .. } if stderr.contains("Permission denied") => Self::Withheld,
             other => other.into(),
         }
     }
@@ -88,7 +88,7 @@ impl Grower {
         self.primary.read(&mut superblock, SUPERBLOCK.0)?;
         if file_system_bytes(&superblock) + SLACK_BYTES <= size_bytes {
             for device in self.loops()? {
-                tool("resize2fs", [device.as_os_str()]).map_err(GrowError::of_the_file_system)?;
+                run_tool("resize2fs", [device.as_os_str()]).map_err(GrowError::of_the_file_system)?;
             }
         }
         Ok(())
@@ -101,14 +101,14 @@ impl Grower {
             return Ok(());
         }
         image.check_growth(wanted_bytes)?;
-        if !self.primary.serves_after_pause() {
+        if !self.primary.is_serving_after_pause() {
             return Err(Fault::Failed.into());
         }
 
         self.primary.enqueue(PrimaryEvent::Grow { size_bytes: wanted_bytes });
         let since = Instant::now();
         while image.size_bytes() < wanted_bytes {
-            if !self.primary.serves_after_pause() {
+            if !self.primary.is_serving_after_pause() {
                 return Err(Fault::Failed.into());
             }
             if self.primary.since_last_pause(since.elapsed()) > LENGTHEN_TIMEOUT {
@@ -121,14 +121,14 @@ impl Grower {
 
     fn loops(&self) -> Result<Vec<PathBuf>, DeviceError> {
         let exported = self.paths.exported();
-        loops_of(&exported).map_err(step("listing loop devices", &exported))
+        loops_of(&exported).map_err(step_error("listing loop devices", &exported))
     }
 
     fn lengthen_loops(&self, size_bytes: u64) -> Result<(), GrowError> {
         let exported = self.paths.exported();
         let whole_bytes = size_bytes - size_bytes % SECTOR_BYTES;
         let is_too_short = |device: &PathBuf| {
-            capacity(device).map(|bytes| bytes < whole_bytes).map_err(step("reading the size", device))
+            capacity(device).map(|bytes| bytes < whole_bytes).map_err(step_error("reading the size", device))
         };
 
         for device in self.loops()? {
@@ -136,14 +136,14 @@ impl Grower {
                 continue;
             }
 
-            fuse_export::resized(&self.notifier).map_err(GrowError::Notify)?;
+            fuse_export::notify_resized(&self.notifier).map_err(GrowError::Notify)?;
             // The loop device takes the size that the kernel has read last.
             let export_bytes =
-                std::fs::metadata(&exported).map_err(step("looking at the export", &exported))?.len();
-            tool("losetup", [OsStr::new("-c"), device.as_os_str()])?;
+                std::fs::metadata(&exported).map_err(step_error("looking at the export", &exported))?.len();
+            run_tool("losetup", [OsStr::new("-c"), device.as_os_str()])?;
             if export_bytes < size_bytes || is_too_short(&device)? {
                 let source = io::Error::other(format!("it has {export_bytes} of {size_bytes} bytes"));
-                return Err(step("lengthening", &device)(source).into());
+                return Err(step_error("lengthening", &device)(source).into());
             }
         }
         Ok(())

@@ -5,7 +5,7 @@ use super::attachment::{AttachedDevice, Attachment};
 use super::control::{Configuration, Refused};
 use super::image::direct_read::finish_writes;
 use super::image::open::open_image;
-use super::io_threads::{Disk, FULL};
+use super::io_threads::{DISK_FULL_MESSAGE, Disk};
 use super::last_copy::LastCheck;
 use super::loop_device::VolumePaths;
 use super::primary::{HeldLease, Primary, PrimarySettings};
@@ -222,7 +222,7 @@ impl Process {
         // succeed after the kernel has dropped the data.
         let disk_error = disk.error_text();
         let given_up = if disk_error.is_empty() {
-            header.image.failed.then_some(header.words)
+            header.image.failed.then_some(header.error)
         } else {
             Some(disk_error)
         };
@@ -312,7 +312,7 @@ impl Process {
         let Some(id) = id else { return Ok(()) };
 
         tracing::info!("the disk has free space again: reopening the image");
-        self.end_role(Some(FULL)).await;
+        self.end_role(Some(DISK_FULL_MESSAGE)).await;
         self.close_image(Role::Full).await;
         let path = self.paths.image();
         blocking(move || finish_writes(&path)).await;
@@ -355,7 +355,7 @@ impl Process {
                     )));
                 }
                 Role::Idle(message) => return Err(Refused::NoImage(message.clone())),
-                Role::Full => return Err(Refused::NoImage(FULL.into())),
+                Role::Full => return Err(Refused::NoImage(DISK_FULL_MESSAGE.into())),
                 Role::Secondary(_) | Role::Ending(_) | Role::Unconfigured => {}
             }
 

@@ -35,7 +35,7 @@ impl PrimaryOwner {
     /// The bytes for a repair are stored like those of a write request, but nothing waits for the answer.
     pub(super) fn fetched(&mut self, from: NodeId, extent: u64, payload: Option<Bytes>) {
         let hash = payload.as_ref().map(|bytes| *blake3::hash(bytes).as_bytes());
-        let request = self.await_answer(payload.unwrap_or_default(), Box::new(drop));
+        let request = self.register_request(payload.unwrap_or_default(), Box::new(drop));
         self.handle([PrimaryEvent::Fetched(FetchedExtent { request, from, extent, hash })]);
     }
 }
@@ -49,7 +49,7 @@ impl Process {
         };
 
         let current_pass = |view: &super::primary::PrimaryView| {
-            view.scrub.as_ref().map_or((0, false), |e| (e.pass, e.running && e.asked))
+            view.scrub.as_ref().map_or((0, false), |e| (e.pass, e.running && e.is_requested))
         };
         let (before, is_running) = current_pass(&primary.view());
         if is_running {

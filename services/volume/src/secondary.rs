@@ -2,7 +2,7 @@
 //! answers reach it one at a time; nothing else touches the state machine.
 
 use super::framing::Outgoing;
-use super::io_threads::{Disk, failed};
+use super::io_threads::{Disk, failure_event};
 use super::owner_lock::OwnerLock;
 use super::replica_session::Session;
 use super::watched::Changes;
@@ -58,8 +58,7 @@ pub struct SecondaryView {
     /// The stream that the secondary follows, once that has begun.
     pub stream: Option<StreamPosition>,
     /// Why the image could not grow to the size of the primary's device.
-    #[deprecated = "short=>growth_error"]
-    pub short: Option<String>,
+    pub growth_error: Option<String>,
     /// Frames received, of all streams.
     pub frames: u64,
 }
@@ -90,8 +89,7 @@ pub struct StreamPosition {
 
 impl StreamPosition {
     /// Whether both are the same stream, without a new beginning in between.
-    #[deprecated = "is_of=>is_same_stream"]
-    pub fn is_of(&self, other: &Self) -> bool {
+    pub fn is_same_stream(&self, other: &Self) -> bool {
         (self.session, self.epoch, self.begins) == (other.session, other.epoch, other.begins)
     }
 
@@ -249,7 +247,7 @@ impl SecondaryOwner {
     pub(super) fn handle_input(&mut self, input: SecondaryInput) {
         // A failed read for a send ends its session, so an input always follows it.
         if let Some(error) = self.disk.image().take_send_error() {
-            self.handle(SecondaryEvent::Local(failed(&error)));
+            self.handle(SecondaryEvent::Local(failure_event(&error)));
         }
 
         match input {
@@ -329,12 +327,12 @@ impl SecondaryOwner {
                 self.disk.hash(extents, move |hashes| {
                     let event = match hashes {
                         Ok(hashes) => SecondaryEvent::Hashed { session, hashes },
-                        Err(e) => SecondaryEvent::Local(failed(&e)),
+                        Err(e) => SecondaryEvent::Local(failure_event(&e)),
                     };
                     deliver(&owner_lock, event);
                 });
             }
-            SecondaryEffect::Close { session, why } => {
+            SecondaryEffect::Close { session, reason: why } => {
                 if let Some(why) = why
                     && self.last_logged.replace(why.clone()).as_ref() != Some(&why)
                 {
@@ -385,7 +383,7 @@ impl SecondaryOwner {
 
         let growth =
             if size_bytes > header.size_bytes { self.disk.image().check_growth(size_bytes) } else { Ok(()) };
-        self.view.lock().short = growth.as_ref().err().map(|e| chain(e));
+        self.view.lock().growth_error = growth.as_ref().err().map(|e| chain(e));
         match growth {
             Ok(()) => self.handle(SecondaryEvent::Room { size_bytes }),
             Err(e) => tracing::warn!(error = %chain(&e), "this replica can't follow the volume"),

@@ -3,7 +3,7 @@
 use super::activity::Activity;
 use super::control::{ReplicaView, Status};
 use super::health::Health;
-use super::io_threads::FULL;
+use super::io_threads::DISK_FULL_MESSAGE;
 use super::role::{Process, Role, RoleState};
 use std::collections::BTreeMap;
 use thermidor_model::telemetry::{ReplicaState, ResyncProgress};
@@ -40,7 +40,7 @@ impl Process {
             fenced: state.fenced.clone(),
             snapshots: vec![],
             scrub: None,
-            short: None,
+            growth_error: None,
             unproved: image.is_some_and(|i| !i.is_known_current()),
             torn: image.is_some_and(|i| i.header().image.torn),
             disk_full: false,
@@ -65,12 +65,12 @@ impl Process {
             }
             Role::Idle(message) => status.state = ReplicaState::Failed(message.clone()),
             Role::Full => {
-                status.state = ReplicaState::Failed(FULL.into());
+                status.state = ReplicaState::Failed(DISK_FULL_MESSAGE.into());
                 status.disk_full = true;
             }
             Role::Secondary(secondary) => {
                 let view = secondary.view();
-                status.short = view.short;
+                status.growth_error = view.growth_error;
                 let is_in_sync = status.in_sync.contains(&self.options.node);
                 status.state = if view.outdated && !view.connected && is_in_sync {
                     ReplicaState::Failed(OUTDATED.into())
@@ -86,7 +86,7 @@ impl Process {
             }
             Role::Primary { primary, epoch, attached, .. } => {
                 status.state = ReplicaState::Active;
-                status.short = self.not_grown.lock().clone();
+                status.growth_error = self.not_grown.lock().clone();
                 status.epoch = *epoch;
                 status.mounted = attached.as_ref().filter(|a| !a.is_gone()).map(|_| self.paths.mount());
 
@@ -115,9 +115,13 @@ impl Process {
         if is_full && status.state != ReplicaState::Active {
             // A replica in the in-sync set is reported as failed; any other waits for free space.
             let is_in_sync = status.in_sync.contains(&self.options.node);
-            status.short = Some(FULL.into());
+            status.growth_error = Some(DISK_FULL_MESSAGE.into());
             status.disk_full = true;
-            status.state = if is_in_sync { ReplicaState::Failed(FULL.into()) } else { ReplicaState::Waiting };
+            status.state = if is_in_sync {
+                ReplicaState::Failed(DISK_FULL_MESSAGE.into())
+            } else {
+                ReplicaState::Waiting
+            };
         }
 
         if let ReplicaState::Failed(message) = &mut status.state

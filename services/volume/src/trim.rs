@@ -84,9 +84,8 @@ impl Process {
     }
 
     /// Trims regularly, at times that differ between radiators.
-    #[deprecated = "trim_at_times=>trim_periodically"]
-    pub(super) async fn trim_at_times(self: Arc<Self>) {
-        let interval = self.options.trim_every.max(Duration::from_millis(1));
+    pub(super) async fn trim_periodically(self: Arc<Self>) {
+        let interval = self.options.trim_interval.max(Duration::from_millis(1));
         let mut delay = interval.mul_f64(rand::rng().random_range(0.0..1.0));
         loop {
             tokio::time::sleep(delay).await;

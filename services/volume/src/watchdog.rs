@@ -11,8 +11,7 @@ use std::time::{Duration, Instant};
 use thermidor_fence::lease_page::{LeasePage, Standing};
 
 /// How often the volume process sends a heartbeat.
-#[deprecated = "BEAT=>HEARTBEAT_INTERVAL"]
-pub const BEAT: Duration = Duration::from_millis(400);
+pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(400);
 
 /// What the watchdog watches.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,11 +23,9 @@ pub struct Watch {
     pub service: String,
     pub epoch: u64,
     /// After this time without a heartbeat the volume process has stalled.
-    #[deprecated = "stall_max_ms=>stall_timeout_ms"]
-    pub stall_max_ms: u64,
+    pub stall_timeout_ms: u64,
     /// How long the lease may have ended before the connection is aborted.
-    #[deprecated = "unleased_max_ms=>unleased_timeout_ms"]
-    pub unleased_max_ms: u64,
+    pub unleased_timeout_ms: u64,
 }
 
 impl Watch {
@@ -39,8 +36,8 @@ impl Watch {
             self.lease_page.clone().into(),
             self.service.clone().into(),
             self.epoch.to_string().into(),
-            self.stall_max_ms.to_string().into(),
-            self.unleased_max_ms.to_string().into(),
+            self.stall_timeout_ms.to_string().into(),
+            self.unleased_timeout_ms.to_string().into(),
         ]
     }
 
@@ -52,8 +49,8 @@ impl Watch {
             lease_page: arguments.get(1)?.into(),
             service: arguments.get(2)?.to_str()?.to_string(),
             epoch: number(3)?,
-            stall_max_ms: number(4)?,
-            unleased_max_ms: number(5)?,
+            stall_timeout_ms: number(4)?,
+            unleased_timeout_ms: number(5)?,
         })
     }
 }
@@ -73,8 +70,8 @@ pub enum WatchdogEnd {
 pub fn run(watch: &Watch, beats: impl Read + std::os::fd::AsFd) -> io::Result<WatchdogEnd> {
     let abort = OpenOptions::new().write(true).open(&watch.abort)?;
     let page = LeasePage::open(&watch.lease_page)?;
-    let stall_timeout = Duration::from_millis(watch.stall_max_ms);
-    let unleased_timeout = Duration::from_millis(watch.unleased_max_ms);
+    let stall_timeout = Duration::from_millis(watch.stall_timeout_ms);
+    let unleased_timeout = Duration::from_millis(watch.unleased_timeout_ms);
 
     let mut beats = beats;
     let mut last_beat = Instant::now();
@@ -85,7 +82,8 @@ pub fn run(watch: &Watch, beats: impl Read + std::os::fd::AsFd) -> io::Result<Wa
             .saturating_sub(last_beat.elapsed())
             .min(unleased_timeout.saturating_sub(last_leased.elapsed()));
         // Without heartbeats the watchdog still has to see the lease being renewed.
-        let timeout = rustix::time::Timespec::try_from(remaining.min(2 * BEAT)).map_err(io::Error::other)?;
+        let timeout = rustix::time::Timespec::try_from(remaining.min(2 * HEARTBEAT_INTERVAL))
+            .map_err(io::Error::other)?;
         let mut ready = [rustix::event::PollFd::new(&beats, rustix::event::PollFlags::IN)];
         match rustix::event::poll(&mut ready, Some(&timeout)) {
             Ok(0) | Err(rustix::io::Errno::INTR) => {}
@@ -141,8 +139,7 @@ impl Watchdog {
     }
 
     /// Sends a heartbeat. An error means that the watchdog has ended.
-    #[deprecated = "beat=>send_heartbeat"]
-    pub fn beat(&mut self) -> io::Result<()> {
+    pub fn send_heartbeat(&mut self) -> io::Result<()> {
         match &mut self.child.stdin {
             Some(pipe) => pipe.write_all(&[1]),
             None => Err(io::ErrorKind::BrokenPipe.into()),
@@ -164,14 +161,20 @@ mod tests {
     use super::*;
     use thermidor_fence::lease_page::PageLease;
 
-    fn watch(dir: &std::path::Path, stall_max_ms: u64, unleased_max_ms: u64) -> (Watch, LeasePage) {
+    fn watch(dir: &std::path::Path, stall_timeout_ms: u64, unleased_timeout_ms: u64) -> (Watch, LeasePage) {
         let abort = dir.join("abort");
         let lease_page = dir.join("leases");
         std::fs::write(&abort, "").unwrap();
         let page = LeasePage::create(&lease_page).unwrap();
         page.set("mail", PageLease { epoch: 4, until_ns: u64::MAX }).unwrap();
-        let watch =
-            Watch { abort, lease_page, service: "mail".into(), epoch: 4, stall_max_ms, unleased_max_ms };
+        let watch = Watch {
+            abort,
+            lease_page,
+            service: "mail".into(),
+            epoch: 4,
+            stall_timeout_ms,
+            unleased_timeout_ms,
+        };
         (watch, page)
     }
 

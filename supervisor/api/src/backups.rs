@@ -144,7 +144,7 @@ impl From<&SpreadRecord> for SpreadLine {
         });
         Self {
             needed: spread.needed,
-            bears: spread.bears,
+            bears: spread.tolerable_losses,
             text: spread.describe(),
             friends: friends.collect(),
         }
@@ -244,15 +244,15 @@ impl BackupLine {
         };
 
         let failure = record.failure.as_ref();
-        let asked = record.asked.as_ref();
+        let asked = record.challenges.as_ref();
         Self {
             subject: subject.into(),
             friend: friend.into(),
             state,
             made_ms: record.made,
             proved_ms: record.proven,
-            drilled_ms: record.drilled,
-            drill: record.drill.as_ref().map(TestRestoreLine::from),
+            drilled_ms: record.last_tested,
+            drill: record.test_restore.as_ref().map(TestRestoreLine::from),
             asked_ms: asked.map(|asked| asked.at),
             asked_ranges: asked.map_or(0, |asked| asked.ranges),
             kept_ranges: asked.map_or(0, |asked| asked.kept),
@@ -260,7 +260,7 @@ impl BackupLine {
             snapshot: record.snapshot.clone(),
             by,
             failure: failure.map(|f| f.describe()),
-            person: failure.is_some_and(|f| f.passes == FailureEnds::ByAPerson),
+            person: failure.is_some_and(|f| f.ends == FailureEnds::ByAPerson),
             failures: failure.map_or(0, |f| f.count),
             ended: None,
             progress: None,
@@ -318,7 +318,7 @@ impl ServiceBackupStatus {
             subject: schedule.subject.to_string(),
             age_ms: summary.age,
             late: summary.late,
-            person: summary.person,
+            person: summary.needs_person,
             untried: summary.untried,
             fragile: summary.fragile,
             pending: (summary.late || summary.untried) && !summary.has_problem(),

@@ -1,6 +1,6 @@
 //! Requests to the daemon over its socket.
 
-use super::{Ask, CommandError, EncodedAnswer, Reply, Request, refusal};
+use super::{CommandError, EncodedResponse, Reply, Request, TypedRequest, refusal};
 use std::io::{BufRead, BufReader, IsTerminal, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
@@ -11,13 +11,18 @@ use thermidor_model::printable::printable;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends a request and returns its response. Warnings go to standard error, and so does progress on a terminal.
-#[deprecated = "ask=>call"]
-pub fn ask<A: Ask<Table = Request>>(paths: &Paths, request: A) -> Result<A::Response, CommandError> {
+pub fn call<A: TypedRequest<Table = Request>>(
+    paths: &Paths,
+    request: A,
+) -> Result<A::Response, CommandError> {
     follow(paths, request, Some(RESPONSE_TIMEOUT), show_progress)?.ok_or_else(|| no_response_error(paths))
 }
 
 /// Like `call`, but without a timeout, for a response that depends on friends.
-pub fn wait_for<A: Ask<Table = Request>>(paths: &Paths, request: A) -> Result<A::Response, CommandError> {
+pub fn wait_for<A: TypedRequest<Table = Request>>(
+    paths: &Paths,
+    request: A,
+) -> Result<A::Response, CommandError> {
     follow(paths, request, None, show_progress)?.ok_or_else(|| no_response_error(paths))
 }
 
@@ -44,7 +49,7 @@ fn version_mismatch_error(error: serde_json::Error) -> CommandError {
 
 /// Sends a request, and passes each line before its response to `on_line`. Returns `None` if `on_line` returns false,
 /// or if the daemon closes the connection first.
-pub fn follow<A: Ask<Table = Request>>(
+pub fn follow<A: TypedRequest<Table = Request>>(
     paths: &Paths,
     request: A,
     read_timeout: Option<Duration>,
@@ -52,14 +57,14 @@ pub fn follow<A: Ask<Table = Request>>(
 ) -> Result<Option<A::Response>, CommandError> {
     let stream = send(paths, &request.into_table(), read_timeout)?;
     let response = read_replies(paths, stream, &mut on_line)?;
-    response.map(EncodedAnswer::decode::<A>).transpose().map_err(version_mismatch_error)
+    response.map(EncodedResponse::decode::<A>).transpose().map_err(version_mismatch_error)
 }
 
 fn read_replies(
     paths: &Paths,
     stream: UnixStream,
     on_line: &mut dyn FnMut(String) -> bool,
-) -> Result<Option<EncodedAnswer>, CommandError> {
+) -> Result<Option<EncodedResponse>, CommandError> {
     for line in BufReader::new(stream).lines() {
         let line = line.map_err(|e| connection_error(paths, e))?;
         match serde_json::from_str(&line).map_err(version_mismatch_error)? {

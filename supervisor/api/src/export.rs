@@ -8,8 +8,7 @@ use thermidor_model::spec::AppSpec;
 use thermidor_model::{RadiatorName, VolumeName};
 
 #[derive(Serialize, Deserialize)]
-#[deprecated = "ExportAnswer=>ExportResponse"]
-pub enum ExportAnswer {
+pub enum ExportResponse {
     /// The service is stopped or removed, but may still write on this radiator.
     Ending { radiator: String },
     Ready {

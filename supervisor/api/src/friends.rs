@@ -32,12 +32,12 @@ pub struct FriendList {
     /// The newest code.
     pub invitation: Option<InvitationLine>,
     /// Why the space that friends use here is unknown.
-    #[deprecated = "vault_trouble=>vault_error"]
-    pub vault_trouble: Option<String>,
+    #[serde(rename = "vault_trouble")]
+    pub vault_error: Option<String>,
     /// Removed friends whose backups are still here.
     #[serde(default)]
-    #[deprecated = "left=>removed"]
-    pub left: Vec<RemovedFriendLine>,
+    #[serde(rename = "left")]
+    pub removed: Vec<RemovedFriendLine>,
 }
 
 /// The backups of a removed friend.

@@ -8,14 +8,13 @@ use thermidor_model::name::UnixMs;
 pub const STEP_MS: u64 = 300_000;
 
 /// The longest time span that one request covers.
-#[deprecated = "PIECE_MS=>CHUNK_MS"]
-pub const PIECE_MS: u64 = 31 * 86_400_000;
+pub const CHUNK_MS: u64 = 31 * 86_400_000;
 
 /// The number of whole months that the home keeps, besides the present one.
 pub const KEPT_MONTHS: usize = 25;
 
 /// An upper bound for the age of a point that is kept.
-pub const KEPT_MS: u64 = (KEPT_MONTHS as u64 + 1) * PIECE_MS;
+pub const KEPT_MS: u64 = (KEPT_MONTHS as u64 + 1) * CHUNK_MS;
 
 /// The means of a span of time. `None` was unknown for all of it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
@@ -32,8 +31,7 @@ pub struct HistoryPoint {
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[deprecated = "HistoryPiece=>HistoryChunk"]
-pub struct HistoryPiece {
+pub struct HistoryChunk {
     /// The points in the order of time. There are none for a time in which the radiator did not run.
     pub points: Vec<HistoryPoint>,
     /// Whether the radiator itself has answered, so that no later point exists.

@@ -60,7 +60,7 @@ pub mod verdict;
 pub use command_error::CommandError;
 
 pub use request::{Request, RestoreRequest, SnapshotCommand};
-pub use response::{Ask, Done, EncodedAnswer, Expected, Warned};
+pub use response::{Done, EncodedResponse, Expected, TypedRequest, Warned};
 
 use serde::{Deserialize, Serialize};
 
@@ -72,7 +72,7 @@ pub const LINE_MAX: usize = 32 << 20;
 #[serde(rename_all = "kebab-case")]
 pub enum Reply {
     /// The result, which is the last reply.
-    Ok(EncodedAnswer),
+    Ok(EncodedResponse),
     /// One line of a log, or of progress.
     Line(String),
     /// A warning that something is missing among the lines.

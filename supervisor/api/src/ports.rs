@@ -112,7 +112,7 @@ impl NeededPorts {
     /// Returns a problem if the rules for outgoing connections keep the ingress from the containers.
     pub fn closed_targets(&self, firewall: &HostFirewall) -> Option<Problem> {
         let closed_by = |&(protocol, port)| firewall.way_in_closed_by(CONTAINER, protocol, port);
-        let advice = self.targets.iter().find_map(closed_by)?.opening_way_in()?;
+        let advice = self.targets.iter().find_map(closed_by)?.advice_for_way_in()?;
         let text = "the firewall's outgoing rules keep clients from the services";
         Some(Problem::new(ProblemCode::Firewall, text).advise("; ", advice))
     }
@@ -131,7 +131,7 @@ impl NeededPorts {
             from: CONTAINER,
         };
         let frontend = self.containers.iter().find_map(|port| firewall.closed_by(&of_container(port)));
-        let for_containers = frontend.and_then(Frontend::opening_for_containers).map(|advice| {
+        let for_containers = frontend.and_then(Frontend::advice_for_containers).map(|advice| {
             let text = "the firewall keeps the web server from its sites, or mail from its gateway";
             Problem::new(ProblemCode::Firewall, text).advise("; ", advice)
         });
@@ -192,7 +192,7 @@ fn closed<'a>(firewall: &HostFirewall, arrivals: impl Iterator<Item = Arrival<'a
     let name = protocol.name().to_uppercase();
     let listed = port_range_texts(&ports, "-").join(", ");
     let problem = Problem::new(ProblemCode::Firewall, format!("the firewall closes {name} {listed}"));
-    Some(problem.advise("; ", frontend.opening(protocol, &ports)))
+    Some(problem.advise("; ", frontend.advice_for_ports(protocol, &ports)))
 }
 
 #[cfg(test)]

@@ -201,13 +201,13 @@ pub fn unconfirmed_kit_text(line: &UnconfirmedKitLine) -> String {
 pub fn restore_lines(state: &State) -> Vec<RestoreLine> {
     let line = |(service, restore): (&thermidor_model::ServiceName, &Restore)| RestoreLine {
         service: service.to_string(),
-        from: restore.wish.from.as_ref().map(ToString::to_string),
+        from: restore.options.from.as_ref().map(ToString::to_string),
         begun_ms: restore.begun_ms,
         state: stage_description(restore, state.blocked_by_restore(service).is_some()).into(),
-        held: restore.stage.holds(),
+        held: restore.stage.holds_service(),
         waits_for_a_person: restore.stage == RestoreStage::Swapped,
         undone: restore.is_undone(),
-        trouble: restore.trouble.clone(),
+        trouble: restore.error.clone(),
         never_kept: restore.never_kept,
         brings: matches!(restore.stage, RestoreStage::Filling { .. }),
         progress: None,

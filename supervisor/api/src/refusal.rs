@@ -21,8 +21,7 @@ pub fn error(reason: &str) -> CommandError {
 }
 
 /// Keeps the reason for the commands that find no daemon.
-#[deprecated = "note=>record"]
-pub fn note(paths: &Paths, reason: &str) {
+pub fn record(paths: &Paths, reason: &str) {
     if let Err(e) = durable_file::write_atomic(&file(paths), reason.as_bytes()) {
         warn!("can't note that the home refuses this machine: {e}");
     }
@@ -55,7 +54,7 @@ mod tests {
         let paths = Paths { data: dir.path().into(), run: dir.path().into() };
         assert_eq!(recorded(&paths), None);
 
-        note(&paths, "it has left");
+        record(&paths, "it has left");
         let refused = recorded(&paths).unwrap();
         assert_eq!(refused.text, "the home refuses this machine: it has left");
         assert!(refused.hint.unwrap().contains("`thermidor join`"));

@@ -7,7 +7,7 @@ use crate::mail::MailRequest;
 use crate::page::logins::{LoginList, PageInvitation};
 use crate::peers::PeerReport;
 use crate::recovery::{KitPrint, KitReplaced, KitShares};
-use crate::response::{Ask, Done, requests};
+use crate::response::{Done, TypedRequest, requests};
 use crate::scrub::StartedCheck;
 use crate::sources::SourceFiles;
 use crate::status::{AccountLine, Explanation, HomeStatus, RemovedStolenRadiator, SnapshotList, Trimmed};
@@ -52,13 +52,13 @@ requests! {
             month: Option<CalendarMonth>,
         } -> EnergyReport,
         /// A radiator's temperatures and heat from a time on, for [`crate::history::CHUNK_MS`] at most.
-        History { radiator: RadiatorName, from_ms: u64, until_ms: u64 } -> crate::history::HistoryPiece,
+        History { radiator: RadiatorName, from_ms: u64, until_ms: u64 } -> crate::history::HistoryChunk,
         /// The replicated state as applied on this member, with the declaration opened as far as this member can.
         State -> thermidor_model::State,
         /// What the last `apply` has read, if the home has kept that.
         Sources -> Option<SourceFiles>,
         /// What an export from this radiator is made of, with the service's secrets in clear.
-        Export { service: ServiceName } -> crate::export::ExportAnswer,
+        Export { service: ServiceName } -> crate::export::ExportResponse,
         /// Replaces the home's declaration.
         Apply {
             /// Revision of the declaration that the user saw; the request fails if another one was applied since.
@@ -344,7 +344,7 @@ pub struct Mail<A> {
     pub ask: A,
 }
 
-impl<A: Ask<Table: Into<MailRequest>>> Ask for Mail<A> {
+impl<A: TypedRequest<Table: Into<MailRequest>>> TypedRequest for Mail<A> {
     type Table = Request;
     type Response = A::Response;
 
@@ -357,7 +357,7 @@ impl<A: Ask<Table: Into<MailRequest>>> Ask for Mail<A> {
 #[derive(Debug, Clone)]
 pub struct Update<A>(pub A);
 
-impl<A: Ask<Table = UpdateRequest>> Ask for Update<A> {
+impl<A: TypedRequest<Table = UpdateRequest>> TypedRequest for Update<A> {
     type Table = Request;
     type Response = A::Response;
 
@@ -374,7 +374,7 @@ pub struct Upgrade<A> {
     pub step: A,
 }
 
-impl<A: Ask<Table = UpgradeStep>> Ask for Upgrade<A> {
+impl<A: TypedRequest<Table = UpgradeStep>> TypedRequest for Upgrade<A> {
     type Table = Request;
     type Response = A::Response;
 

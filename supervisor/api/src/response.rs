@@ -11,8 +11,7 @@ use thermidor_model::Outcome;
 const COMMAND_WARNINGS: &str = "command_warnings";
 
 /// A request as its sender writes it, with the type of its response.
-#[deprecated = "Ask=>TypedRequest"]
-pub trait Ask {
+pub trait TypedRequest {
     /// The enum in which the request travels.
     type Table;
     type Response: DeserializeOwned;
@@ -24,13 +23,13 @@ pub trait Ask {
 pub struct Expected<T>(PhantomData<fn(T)>);
 
 impl<T: Serialize> Expected<T> {
-    pub fn with(self, answer: T) -> Result<EncodedAnswer, CommandError> {
-        serde_json::to_value(answer).map(EncodedAnswer).map_err(|e| CommandError::new(e.to_string()))
+    pub fn with(self, answer: T) -> Result<EncodedResponse, CommandError> {
+        serde_json::to_value(answer).map(EncodedResponse).map_err(|e| CommandError::new(e.to_string()))
     }
 
     /// Encodes a response with warnings. Only a response that is a JSON object has room for them.
-    pub fn with_warnings(self, warned: Warned<T>) -> Result<EncodedAnswer, CommandError> {
-        let mut encoded = self.with(warned.answer)?;
+    pub fn with_warnings(self, warned: Warned<T>) -> Result<EncodedResponse, CommandError> {
+        let mut encoded = self.with(warned.response)?;
         if !warned.warnings.is_empty() {
             let fields = encoded.0.as_object_mut();
             let fields = fields.ok_or_else(|| CommandError::new("this answer has no room for warnings"))?;
@@ -62,16 +61,15 @@ impl<T> fmt::Debug for Expected<T> {
 /// keeps the fields that it does not know.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(transparent)]
-#[deprecated = "EncodedAnswer=>EncodedResponse"]
-pub struct EncodedAnswer(serde_json::Value);
+pub struct EncodedResponse(serde_json::Value);
 
-impl EncodedAnswer {
+impl EncodedResponse {
     pub(crate) fn warnings(&self) -> impl Iterator<Item = &str> {
         let all = self.0.get(COMMAND_WARNINGS).and_then(|all| all.as_array());
         all.into_iter().flatten().filter_map(|warning| warning.as_str())
     }
 
-    pub fn decode<A: Ask>(self) -> serde_json::Result<A::Response> {
+    pub fn decode<A: TypedRequest>(self) -> serde_json::Result<A::Response> {
         serde_json::from_value(self.0)
     }
 }
@@ -79,8 +77,7 @@ impl EncodedAnswer {
 /// A response, and the warnings that the command line prints beside it.
 #[derive(Debug)]
 pub struct Warned<T> {
-    #[deprecated = "answer=>response"]
-    pub answer: T,
+    pub response: T,
     pub warnings: Vec<String>,
 }
 
@@ -92,8 +89,7 @@ pub struct Done {
 
 impl Done {
     /// Returns the response to the removal of a member.
-    #[deprecated = "left=>member_removed"]
-    pub fn left() -> Self {
+    pub fn member_removed() -> Self {
         Self { done: "left".into() }
     }
 }
@@ -131,7 +127,7 @@ macro_rules! requests {
         #[derive(Debug, Clone)]
         pub struct $name;
 
-        impl $crate::Ask for $name {
+        impl $crate::TypedRequest for $name {
             type Table = $table;
             type Response = $answer;
 
@@ -154,7 +150,7 @@ macro_rules! requests {
         #[derive(Debug, Clone)]
         pub struct $name { $($(#[doc = $about])* pub $field: $kind,)+ }
 
-        impl $crate::Ask for $name {
+        impl $crate::TypedRequest for $name {
             type Table = $table;
             type Response = $answer;
 

@@ -52,7 +52,7 @@ impl ScrubStatus {
         Self {
             pass: record.pass,
             running: record.running,
-            asked: record.asked,
+            asked: record.is_requested,
             done: record.next.min(record.extents),
             of: record.extents,
             began_ms: record.began_ms,

@@ -28,8 +28,8 @@ pub struct SensorTest {
     /// Why the message was ignored.
     pub ignored: Option<String>,
     /// What `status` says about the sensor.
-    #[deprecated = "trouble=>problem"]
-    pub trouble: Option<String>,
+    #[serde(rename = "trouble")]
+    pub problem: Option<String>,
     /// Why the reading may be wrong, although it counts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,

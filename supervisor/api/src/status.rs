@@ -303,7 +303,7 @@ impl HomeStatus {
             restores: super::recovery::restore_lines(state),
             updates: super::updates::update_lines(state, unix_ms()),
             backups: Vec::new(),
-            outlived: state.outlived.as_ref().map(outlived_line),
+            outlived: state.newer_generation.as_ref().map(outlived_line),
             refused: None,
             warnings: Vec::new(),
             problems: Vec::new(),
@@ -327,7 +327,7 @@ impl HomeStatus {
 fn address_line(state: &State, leader: Option<&LeaderView>) -> Option<AddressLine> {
     let declared = state.spec()?.address?;
     let trouble = state.address.holder.and_then(|node| {
-        let reason = leader?.reports.get(&node)?.address_trouble.as_ref()?;
+        let reason = leader?.reports.get(&node)?.address_error.as_ref()?;
         let member = state.members.get(&node)?;
         Some(format!("{} ({}) can't add it: {reason}", member.name, member.address.ip()))
     });
@@ -345,7 +345,7 @@ fn outlived_line(known: &NewerGeneration) -> NewerGenerationLine {
         generation: known.generation,
         since_ms: (known.since_ms > 0).then_some(known.since_ms),
         from: known.from.to_string(),
-        heard_ms: known.heard_ms,
+        heard_ms: known.received_ms,
         stands_down: known.overruled_ms.is_none(),
     }
 }
@@ -447,7 +447,7 @@ fn service_line(
             && declared.is_some_and(ServiceSpec::is_job)
             && instance.is_some_and(|it| it.serving.has_succeeded),
         awaits_answer: instance.filter(|it| it.running).is_some_and(|it| {
-            it.serving.awaits_answer
+            it.serving.awaits_response
                 || apps::may_still_crash(state, name, it)
                 || (it.healthy.is_none() && probe.is_none() && declared.is_some_and(ServiceSpec::is_probed))
         }),

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use thermidor_model::name::UnixMs;
 use thermidor_model::spec::PartName;
 use thermidor_model::state::ImageVersion;
-use thermidor_model::update::{Update, UpdateEnd, UpdateOrder, UpdateStage, UpdateWish, VersionChange};
+use thermidor_model::update::{Update, UpdateEnd, UpdateOptions, UpdateOrder, UpdateStage, VersionChange};
 use thermidor_model::{ServiceName, State};
 
 /// How long `status` shows how an update has ended.
@@ -19,7 +19,7 @@ requests! {
     pub enum UpdateRequest {
         /// Queries the registries for one service, or for all apps and services if none is given.
         Check { service: Option<ServiceName>, skips_backup: bool } -> Vec<UpdateOffer>,
-        Begin { service: ServiceName, wish: UpdateWish } -> UpdateLine,
+        Begin { service: ServiceName, wish: UpdateOptions } -> UpdateLine,
         Cancel { service: ServiceName } -> UpdateLine,
         /// The update under way, or the last one.
         Show { service: ServiceName } -> Option<UpdateLine>,
@@ -111,13 +111,13 @@ fn description(service: &ServiceName, update: &Update) -> String {
         UpdateStage::Stopping => "it stops before the switch".into(),
         UpdateStage::Trying => format!(
             "the new version must stay healthy for {} s. {}",
-            update.wish.wait_s,
+            update.options.wait_s,
             if_it_fails(service, update)
         ),
         UpdateStage::Copying | UpdateStage::Swapping => {
             return format!(
                 "{service} goes back to the version and the data from before its update: {}",
-                update.why
+                update.causes
             );
         }
         UpdateStage::Cleaning(end) | UpdateStage::Over(end) => {
@@ -176,7 +176,7 @@ mod tests {
         for (since_ms, lines) in [(applied_ms, 1), (applied_ms - 1, 0)] {
             let update = Update {
                 number: 1,
-                wish: thermidor_model::update::UpdateWish {
+                options: thermidor_model::update::UpdateOptions {
                     changes: Default::default(),
                     wait_s: 60,
                     timeout_s: 300,
@@ -186,7 +186,7 @@ mod tests {
                 snapshot: None,
                 keeps_data: false,
                 undo: Default::default(),
-                why: Default::default(),
+                causes: Default::default(),
                 applied: Some(AppliedChange { images: Vec::new(), rolls_back: false, former: None }),
             };
             state.updates.insert(mail(), update);

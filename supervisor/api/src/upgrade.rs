@@ -277,7 +277,7 @@ mod tests {
             let progress = Progress { release, phase, left_out: BTreeSet::new(), obstacle: None };
             std::fs::write(paths.switch_record(), serde_json::json!({ "progress": progress }).to_string())
                 .unwrap();
-            crate::client::ask(&paths, crate::request::Status).unwrap_err().to_string()
+            crate::client::call(&paths, crate::request::Status).unwrap_err().to_string()
         };
 
         assert_eq!(

@@ -2,7 +2,7 @@
 
 use super::attributes::{FileAttributes, RawPath};
 use super::source::{DataSource, WalkStep};
-use super::volume_files::{open_file, read_piece};
+use super::volume_files::{open_file, read_chunk};
 use anyhow::{Context as _, ensure};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -57,11 +57,11 @@ impl FileArchive {
             let (WalkStep::Enter(entry, _) | WalkStep::Other(entry)) = step else { return Ok(()) };
             let Some(held) = open.hold(entry)? else { return Ok(()) };
             let unreadable = || open.unreadable(entry);
-            let body = if held.about.is_dir() {
+            let body = if held.metadata.is_dir() {
                 EntryBody::Folder
-            } else if held.about.is_file() {
-                ensure!(held.about.len() <= room as u64, TooLargeToTravel);
-                let bytes = open_file(&held).and_then(|file| read_piece(&file, 0, held.about.len()));
+            } else if held.metadata.is_file() {
+                ensure!(held.metadata.len() <= room as u64, TooLargeToTravel);
+                let bytes = open_file(&held).and_then(|file| read_chunk(&file, 0, held.metadata.len()));
                 EntryBody::File(bytes.with_context(unreadable)?.into())
             } else if let Some(target) = open.link_target(entry)? {
                 EntryBody::Link(RawPath::of(target))

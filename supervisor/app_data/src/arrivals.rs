@@ -314,7 +314,7 @@ impl FoundContent {
             format!(
                 "{name} has no files: if it is a disk or a NAS, mount it. To start empty, add `accept: [ {} ]` to the \
                  app's entry. {}",
-                Caveat::EmptyFolders.word(),
+                Caveat::EmptyFolders.as_str(),
                 host_advice(origin)
             )
         })

@@ -45,7 +45,7 @@ pub struct FileAttributes {
 
 impl FileAttributes {
     pub fn of(held: &HeldEntry) -> io::Result<Self> {
-        Ok(Self { extended: read_extended(&held.path())?, ..Self::plain(&held.about) })
+        Ok(Self { extended: read_extended(&held.path())?, ..Self::plain(&held.metadata) })
     }
 
     /// Returns the attributes in `about`, which lack the extended ones.

@@ -5,7 +5,7 @@ use super::archive::{ArchivedEntry, EntryBody, FileArchive};
 use super::attributes::{FileAttributes, RawPath};
 use super::entry_version::EntryVersion;
 use super::placing::discard_staging;
-use super::volume_files::{is_vacant, parent_of, read_piece, read_record, records, write_record};
+use super::volume_files::{is_vacant, parent_of, read_chunk, read_record, records, write_record};
 use anyhow::{Context as _, ensure};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -243,7 +243,7 @@ impl EntryDelivery<'_> {
         let mut attributes = self.entry.attributes.clone();
         let is_unchanged =
             self.known.is_some_and(|it| it.access.is_some() && it.access == self.hashes.access);
-        if let Some(about) = folder.about(name)?
+        if let Some(about) = folder.metadata(name)?
             && is_unchanged
             && about.is_file()
         {
@@ -288,12 +288,12 @@ impl EntryDelivery<'_> {
 
 /// Returns the hash of the body that an entry would have in an archive, or `None` if there is no such entry.
 fn body_hash(folder: &OpenFolder, name: &OsStr) -> io::Result<Option<String>> {
-    let body = match folder.about(name)? {
+    let body = match folder.metadata(name)? {
         None => return Ok(None),
         Some(about) if about.is_dir() => EntryBody::Folder,
         Some(about) if about.is_symlink() => EntryBody::Link(RawPath::of(fs::read_link(folder.entry(name))?)),
         Some(about) if about.is_file() && about.len() <= CONTEXT_MAX_BYTES as u64 => {
-            EntryBody::File(read_piece(&folder.file(name, false)?, 0, about.len())?.into())
+            EntryBody::File(read_chunk(&folder.file(name, false)?, 0, about.len())?.into())
         }
         Some(_) => return Ok(Some("no archive has that".into())),
     };
@@ -315,7 +315,7 @@ fn withdraw(root: &OpenFolder, path: &Path, delivered: &EntryHashes) -> io::Resu
 /// Creates an empty file where one that was to be copied is missing, as after a start without data.
 fn create_if_missing(root: &OpenFolder, at: &Path) -> io::Result<()> {
     let (folder, name) = parent_of(root, at)?;
-    if folder.about(name)?.is_none() {
+    if folder.metadata(name)?.is_none() {
         File::create_new(folder.entry(name))?.set_permissions(Permissions::from_mode(0o644))?;
     }
     Ok(())

@@ -1,7 +1,7 @@
 //! Tells two versions of a file apart without reading much of either.
 
 use crate::attributes::{FileTime, RawPath};
-use crate::volume_files::{open_file, read_piece};
+use crate::volume_files::{open_file, read_chunk};
 use serde::{Deserialize, Serialize};
 use std::fs::Metadata;
 use std::io;
@@ -35,18 +35,18 @@ pub fn modified(about: &Metadata) -> FileTime {
 
 impl EntryVersion {
     pub fn of_file(held: &HeldEntry) -> io::Result<Self> {
-        let size = held.about.len();
-        let bytes = read_piece(&open_file(held)?, 0, if size <= HASHED_MAX { size } else { HEAD_BYTES })?;
+        let size = held.metadata.len();
+        let bytes = read_chunk(&open_file(held)?, 0, if size <= HASHED_MAX { size } else { HEAD_BYTES })?;
         let hash = blake3::hash(&bytes).to_hex()[..32].to_owned();
-        Ok(Self::File { size, modified: modified(&held.about), hash, is_binary: bytes.contains(&0) })
+        Ok(Self::File { size, modified: modified(&held.metadata), hash, is_binary: bytes.contains(&0) })
     }
 
     pub fn at(root: &OpenFolder, path: &Path) -> io::Result<Self> {
         use rustix::io::Errno;
         match root.hold(path) {
-            Ok(held) if held.about.is_dir() => Ok(Self::Folder),
-            Ok(held) if held.about.is_file() => Self::of_file(&held),
-            Ok(held) if held.about.is_symlink() => link_target(root, path).map(Self::Link),
+            Ok(held) if held.metadata.is_dir() => Ok(Self::Folder),
+            Ok(held) if held.metadata.is_file() => Self::of_file(&held),
+            Ok(held) if held.metadata.is_symlink() => link_target(root, path).map(Self::Link),
             Ok(_) => Ok(Self::Other),
             Err(e) => match Errno::from_io_error(&e) {
                 Some(Errno::NOENT) => Ok(Self::Absent),

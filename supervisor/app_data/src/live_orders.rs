@@ -40,7 +40,7 @@ pub enum LiveOrder {
         path: RawPath,
         from: u64,
     },
-    Read(Vec<WantedPiece>),
+    Read(Vec<WantedChunk>),
     /// The first bytes of a file, which tell whether it is a database.
     Head(RawPath),
     /// Whether a person has stopped the app, and nothing of it runs any more.
@@ -49,7 +49,7 @@ pub enum LiveOrder {
     Stage {
         upload: u64,
         step: u64,
-        pieces: Vec<StagedPiece>,
+        pieces: Vec<StagedChunk>,
     },
     /// Moves entries to their places. A file that is no longer staged was placed before, and the app may have consumed it.
     Place {
@@ -70,8 +70,7 @@ pub enum LiveOrder {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[deprecated = "LiveAnswer=>LiveResponse"]
-pub enum LiveAnswer {
+pub enum LiveResponse {
     Done,
     ImageVolumes(ImageVolumes),
     /// `filled` is when data was last copied into the volume for an app that waited, or else when the app first started.
@@ -114,8 +113,7 @@ pub enum ListedKind {
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-#[deprecated = "WantedPiece=>WantedChunk"]
-pub struct WantedPiece {
+pub struct WantedChunk {
     pub path: RawPath,
     pub inode: u64,
     pub modified: FileTime,
@@ -124,8 +122,7 @@ pub struct WantedPiece {
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-#[deprecated = "StagedPiece=>StagedChunk"]
-pub struct StagedPiece {
+pub struct StagedChunk {
     pub number: u64,
     pub offset: u64,
     pub length: u64,

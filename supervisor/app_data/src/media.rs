@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use std::path::{Path, PathBuf};
 use thermidor_api::format::bytes;
 use thermidor_host::mountinfo::{self, MountEntry};
-use thermidor_model::folder_observation::FolderLook;
+use thermidor_model::folder_observation::FolderObservation;
 use thermidor_model::spec::{AppSpec, Content, Origin};
 
 /// The size from which a folder counts as large.
@@ -35,7 +35,7 @@ impl MediaFolder {
         let own = mount_of(project)?.map(|mount| mount.point);
         let mount = mount_of(path)?.filter(|mount| {
             Some(&mount.point) != own.as_ref()
-                && FolderLook::new(&mount.point.to_string_lossy(), true).mount.is_some()
+                && FolderObservation::new(&mount.point.to_string_lossy(), true).mount.is_some()
         });
 
         Ok((path.is_dir() && (mount.is_some() || is_large_and_read_only)).then(|| Self {

@@ -133,7 +133,7 @@ fn place(
     kept: &mut Vec<String>,
 ) -> io::Result<()> {
     let (from, name) = parent_of(staging, path)?;
-    if from.about(name)?.is_none() || settled.iter().any(|folder| path.starts_with(folder)) {
+    if from.metadata(name)?.is_none() || settled.iter().any(|folder| path.starts_with(folder)) {
         return Ok(());
     }
 

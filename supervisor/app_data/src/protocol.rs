@@ -1,7 +1,7 @@
 //! The messages between the command line and the radiator with the volume during a copy. Each request has one response.
 
 use super::attributes::{FileAttributes, FileTime, RawPath};
-use super::live_orders::{LiveAnswer, LiveOrder};
+use super::live_orders::{LiveOrder, LiveResponse};
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -13,12 +13,10 @@ use std::time::Duration;
 pub const MESSAGE_MAX: usize = 8 << 20;
 
 /// Files are compared and written in chunks of this many bytes.
-#[deprecated = "PIECE_MAX=>CHUNK_MAX"]
-pub const PIECE_MAX: u64 = 256 << 10;
+pub const CHUNK_MAX: u64 = 256 << 10;
 
 /// How long the radiator may take for one request.
-#[deprecated = "ORDER_MAX=>ORDER_TIMEOUT"]
-pub const ORDER_MAX: Duration = Duration::from_secs(110);
+pub const ORDER_TIMEOUT: Duration = Duration::from_secs(110);
 
 #[derive(Debug, Serialize, Deserialize)]
 pub struct CopyRequest {
@@ -32,14 +30,14 @@ pub struct CopyRequest {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum CopyOrder {
-    /// Ends any other session: [`CopyAnswer::Awaited`].
+    /// Ends any other session: [`CopyResponse::Awaited`].
     Begin,
-    /// Creates these entries: [`CopyAnswer::Files`].
+    /// Creates these entries: [`CopyResponse::Files`].
     Offer(Vec<OfferedEntry>),
-    /// Hashes the chunks of a file with these offsets and lengths: [`CopyAnswer::Hashes`].
+    /// Hashes the chunks of a file with these offsets and lengths: [`CopyResponse::Hashes`].
     Hash { path: RawPath, pieces: Vec<(u64, u64)> },
     /// Writes these chunks, whose bytes follow the request.
-    Write(Vec<FilePiece>),
+    Write(Vec<FileChunk>),
     /// Makes everything durable that was written, and only then gives these entries their attributes.
     Seal(Vec<SealedEntry>),
     /// Moves these paths to their places, and records that these contents have arrived.
@@ -50,7 +48,7 @@ pub enum CopyOrder {
         #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
         completed_jobs: BTreeSet<String>,
     },
-    /// For a volume that is in use, and outside any session: [`CopyAnswer::Live`].
+    /// For a volume that is in use, and outside any session: [`CopyResponse::Live`].
     Live(LiveOrder),
 }
 
@@ -102,8 +100,7 @@ impl FileStamp {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-#[deprecated = "FilePiece=>FileChunk"]
-pub struct FilePiece {
+pub struct FileChunk {
     pub path: RawPath,
     pub offset: u64,
     pub length: u64,
@@ -121,8 +118,7 @@ pub struct SealedEntry {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[deprecated = "CopyAnswer=>CopyResponse"]
-pub enum CopyAnswer {
+pub enum CopyResponse {
     Done,
     /// The contents for which the app waits.
     Awaited(BTreeSet<String>),
@@ -132,7 +128,7 @@ pub enum CopyAnswer {
     Hashes(Vec<String>),
     /// The paths at which the volume has kept files that it had already.
     Placed(Vec<String>),
-    Live(LiveAnswer),
+    Live(LiveResponse),
     /// Why the copy has to begin again in a moment.
     Again(String),
     Refused(String),

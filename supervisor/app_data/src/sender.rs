@@ -3,11 +3,11 @@
 
 use super::attributes::{FileAttributes, FileTime, RawPath};
 use super::protocol::{
-    CopyAnswer, CopyOrder, FilePiece, FileStamp, OfferedEntry, OfferedKind, PIECE_MAX, PresentCopy,
+    CHUNK_MAX, CopyOrder, CopyResponse, FileChunk, FileStamp, OfferedEntry, OfferedKind, PresentCopy,
     SealedEntry,
 };
 use super::source::{DataSource, OpenSource, SourceEntry, WalkStep, extents, is_unchanged};
-use super::volume_files::{open_file, read_piece};
+use super::volume_files::{open_file, read_chunk};
 use anyhow::{Context as _, bail};
 use std::collections::HashMap;
 use std::ffi::OsString;
@@ -38,8 +38,8 @@ pub const RECENT_S: i64 = 60;
 
 /// The connection to the radiator with the volume.
 pub trait Destination {
-    /// [`CopyAnswer::Again`] and a lost connection are a [`CopyInterrupted`].
-    fn ask(&mut self, order: CopyOrder, bytes: &[u8]) -> anyhow::Result<CopyAnswer>;
+    /// [`CopyResponse::Again`] and a lost connection are a [`CopyInterrupted`].
+    fn ask(&mut self, order: CopyOrder, bytes: &[u8]) -> anyhow::Result<CopyResponse>;
 
     /// Reports how many bytes of the present pass are done.
     fn show_progress(&mut self, bytes: u64);
@@ -52,7 +52,7 @@ pub trait Destination {
 #[error("{0}")]
 pub struct CopyInterrupted(pub String);
 
-impl CopyAnswer {
+impl CopyResponse {
     pub fn into_result(self) -> anyhow::Result<Self> {
         match self {
             Self::Again(reason) => Err(CopyInterrupted(reason).into()),
@@ -105,7 +105,7 @@ struct CopyPass<'a> {
     /// The entries that are written and sealed once those offers are answered.
     offered: Vec<SourceEntry>,
     offer_bytes: usize,
-    pieces: Vec<FilePiece>,
+    pieces: Vec<FileChunk>,
     bytes: Vec<u8>,
     chunk_bytes: usize,
     seals: Vec<SealedEntry>,
@@ -197,7 +197,7 @@ impl CopyPass<'_> {
 
     fn send_offers(&mut self, open: &OpenSource<'_>) -> anyhow::Result<()> {
         self.offer_bytes = 0;
-        let CopyAnswer::Files(copies) = self.to.ask(CopyOrder::Offer(take(&mut self.offers)), &[])? else {
+        let CopyResponse::Files(copies) = self.to.ask(CopyOrder::Offer(take(&mut self.offers)), &[])? else {
             bail!("the radiator has not said which files it lacks");
         };
 
@@ -259,12 +259,12 @@ impl CopyPass<'_> {
             if compares && from > end {
                 self.write(&entry.at, end, from - end, None)?;
             }
-            for offset in (from..to).step_by(PIECE_MAX as usize) {
+            for offset in (from..to).step_by(CHUNK_MAX as usize) {
                 read.push((
                     offset,
-                    read_piece(file, offset, PIECE_MAX.min(to - offset)).with_context(unreadable)?,
+                    read_chunk(file, offset, CHUNK_MAX.min(to - offset)).with_context(unreadable)?,
                 ));
-                if read.len() * PIECE_MAX as usize >= BATCH_BYTES {
+                if read.len() * CHUNK_MAX as usize >= BATCH_BYTES {
                     self.write_differing(&entry.at, take(&mut read), compares)?;
                 }
             }
@@ -282,7 +282,7 @@ impl CopyPass<'_> {
         let mut present = Vec::new();
         if compares && !read.is_empty() {
             let pieces = read.iter().map(|(offset, bytes)| (*offset, bytes.len() as u64)).collect();
-            let CopyAnswer::Hashes(hashes) =
+            let CopyResponse::Hashes(hashes) =
                 self.to.ask(CopyOrder::Hash { path: RawPath::of(path), pieces }, &[])?
             else {
                 bail!("the radiator has not said what it has of {}", path.display());
@@ -302,7 +302,7 @@ impl CopyPass<'_> {
 
     /// Adds a chunk to the batch. Without `bytes` the chunk is a hole.
     fn write(&mut self, path: &Path, offset: u64, length: u64, bytes: Option<&[u8]>) -> anyhow::Result<()> {
-        self.pieces.push(FilePiece { path: RawPath::of(path), offset, length, is_hole: bytes.is_none() });
+        self.pieces.push(FileChunk { path: RawPath::of(path), offset, length, is_hole: bytes.is_none() });
         let bytes = bytes.unwrap_or_default();
         self.bytes.extend_from_slice(bytes);
         self.chunk_bytes += weight(path) + bytes.len();

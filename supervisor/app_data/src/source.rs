@@ -171,7 +171,7 @@ impl OpenSource<'_> {
     /// Visits everything in the order of its names. What disappears meanwhile is passed over.
     pub fn walk(&self, visit: &mut WalkVisitor<'_>) -> anyhow::Result<()> {
         let unreadable = || format!("can't read {}", self.source.origin.display());
-        let about = self.parent.about(&self.name).with_context(unreadable)?.with_context(unreadable)?;
+        let about = self.parent.metadata(&self.name).with_context(unreadable)?.with_context(unreadable)?;
         self.walk_from(&SourceEntry { at: (&self.source.at).into(), below: self.name.clone(), about }, visit)
     }
 
@@ -190,7 +190,7 @@ impl OpenSource<'_> {
             if self.source.left_out.contains(&at) {
                 continue;
             }
-            if let Some(about) = folder.about(name).with_context(unreadable)? {
+            if let Some(about) = folder.metadata(name).with_context(unreadable)? {
                 self.walk_from(&SourceEntry { at, below: entry.below.join(name), about }, visit)?;
             }
         }
@@ -204,7 +204,7 @@ impl OpenSource<'_> {
 
     fn entry_below(&self, below: PathBuf, at: PathBuf) -> anyhow::Result<Option<SourceEntry>> {
         match self.parent.hold(&below) {
-            Ok(held) => Ok(Some(SourceEntry { at, below, about: held.about })),
+            Ok(held) => Ok(Some(SourceEntry { at, below, about: held.metadata })),
             Err(e) if e.kind() == ErrorKind::NotFound => Ok(None),
             Err(e) => {
                 Err(e).with_context(|| format!("can't read {}", self.parent_path.join(below).display()))
@@ -218,7 +218,7 @@ impl OpenSource<'_> {
             entry.below.parent().zip(entry.below.file_name()).ok_or(ErrorKind::InvalidInput)?;
         let Some(folder) = self.parent.folder(above)? else { return Ok(()) };
         let stamp = |about: &Metadata| (about.ino(), about.len(), about.mtime(), about.mtime_nsec());
-        match folder.about(name)? {
+        match folder.metadata(name)? {
             Some(now) if stamp(&now) == stamp(&entry.about) => std::fs::remove_file(folder.entry(name)),
             _ => Ok(()),
         }
@@ -232,7 +232,7 @@ impl OpenSource<'_> {
         match self.parent.hold(&entry.below) {
             Err(e) if is_gone(&e) => Ok(None),
             Err(e) => Err(e).with_context(|| self.unreadable(entry)),
-            Ok(held) => Ok(Some(held).filter(|held| held.about.file_type() == entry.about.file_type())),
+            Ok(held) => Ok(Some(held).filter(|held| held.metadata.file_type() == entry.about.file_type())),
         }
     }
 

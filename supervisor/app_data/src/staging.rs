@@ -3,10 +3,10 @@
 
 use super::placing;
 use super::protocol::{
-    CopyAnswer, CopyOrder, FilePiece, FileStamp, MESSAGE_MAX, OfferedEntry, OfferedKind, PIECE_MAX,
+    CHUNK_MAX, CopyOrder, CopyResponse, FileChunk, FileStamp, MESSAGE_MAX, OfferedEntry, OfferedKind,
     PresentCopy,
 };
-use super::volume_files::{create_new_file, make_folder, parent_of, read_piece, records, sync_volume};
+use super::volume_files::{create_new_file, make_folder, parent_of, read_chunk, records, sync_volume};
 use anyhow::{Context as _, ensure};
 use rustix::fs::{FallocateFlags, FileType, Mode};
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,22 +25,21 @@ pub struct AwaitedContents {
 }
 
 /// Carries out an order in the volume with this root.
-#[deprecated = "answer=>handle_order"]
-pub fn answer(
+pub fn handle_order(
     root: &OpenFolder,
     app: &AwaitedContents,
     order: CopyOrder,
     bytes: &[u8],
-) -> anyhow::Result<CopyAnswer> {
+) -> anyhow::Result<CopyResponse> {
     let staging = || anyhow::Ok(make_folder(&records(root)?, Path::new(placing::STAGING))?);
     match order {
         CopyOrder::Live(order) => {
             // An app that waits for its data does not run.
-            crate::live::volume_end::answer(root, order, bytes, true).map(CopyAnswer::Live)
+            crate::live::volume_end::handle_order(root, order, bytes, true).map(CopyResponse::Live)
         }
         CopyOrder::Begin => {
             let arrived = placing::arrived(root)?;
-            Ok(CopyAnswer::Awaited(app.awaited.difference(&arrived).cloned().collect()))
+            Ok(CopyResponse::Awaited(app.awaited.difference(&arrived).cloned().collect()))
         }
         CopyOrder::Offer(entries) => {
             let staging = staging()?;
@@ -48,16 +47,16 @@ pub fn answer(
             for entry in &entries {
                 copies.extend(create(&staging, entry).with_context(|| unwritable(entry.path.as_path()))?);
             }
-            Ok(CopyAnswer::Files(copies))
+            Ok(CopyResponse::Files(copies))
         }
         CopyOrder::Hash { path, pieces } => {
             let file = staging()?.file(path.as_path(), false).with_context(|| unwritable(path.as_path()))?;
             let mut hashes = Vec::new();
             for (offset, length) in pieces {
                 ensure!(length <= MESSAGE_MAX as u64, "a piece of {length} bytes is too large");
-                hashes.push(blake3::hash(&read_piece(&file, offset, length)?).to_hex().to_string());
+                hashes.push(blake3::hash(&read_chunk(&file, offset, length)?).to_hex().to_string());
             }
-            Ok(CopyAnswer::Hashes(hashes))
+            Ok(CopyResponse::Hashes(hashes))
         }
         CopyOrder::Write(pieces) => {
             let staging = staging()?;
@@ -68,7 +67,7 @@ pub fn answer(
                 write(&staging, piece, now).with_context(|| unwritable(piece.path.as_path()))?;
                 rest = later;
             }
-            Ok(CopyAnswer::Done)
+            Ok(CopyResponse::Done)
         }
         CopyOrder::Seal(entries) => {
             let staging = staging()?;
@@ -79,12 +78,12 @@ pub fn answer(
                     staging.hold(path).and_then(|held| entry.attributes.give_to(&held, entry.accessed));
                 given.with_context(|| unwritable(path))?;
             }
-            Ok(CopyAnswer::Done)
+            Ok(CopyResponse::Done)
         }
         CopyOrder::Finish { paths, contents, .. } => {
             ensure!(contents.is_subset(&app.awaited), "the app was changed meanwhile: run the command again");
             placing::finish(root, paths, contents, app.settled.keys().cloned().collect())
-                .map(CopyAnswer::Placed)
+                .map(CopyResponse::Placed)
         }
     }
 }
@@ -97,7 +96,7 @@ fn unwritable(path: &Path) -> String {
 fn create(staging: &OpenFolder, entry: &OfferedEntry) -> io::Result<Option<PresentCopy>> {
     let (folder, name) = parent_of(staging, entry.path.as_path())?;
     let path = folder.entry(name);
-    let present = folder.about(name)?;
+    let present = folder.metadata(name)?;
 
     match &entry.kind {
         OfferedKind::File(stamp) => return create_file(&folder, name, present, stamp).map(Some),
@@ -129,7 +128,7 @@ fn create(staging: &OpenFolder, entry: &OfferedEntry) -> io::Result<Option<Prese
         }
         OfferedKind::HardLink(first) => {
             let (beside, first) = parent_of(staging, first.as_path())?;
-            if present.map(|about| about.ino()) != beside.about(first)?.map(|about| about.ino()) {
+            if present.map(|about| about.ino()) != beside.metadata(first)?.map(|about| about.ino()) {
                 remove(&path)?;
                 fs::hard_link(beside.entry(first), &path)?;
             }
@@ -153,7 +152,7 @@ fn create_file(
     match present.filter(fs::Metadata::is_file) {
         Some(about) if FileStamp::of_copy(&about) == *stamp => Ok(PresentCopy::Same),
         // A copy with several names is not reused, because another of them may belong to another file by now.
-        Some(about) if about.nlink() == 1 && about.len().min(stamp.size) > PIECE_MAX => {
+        Some(about) if about.nlink() == 1 && about.len().min(stamp.size) > CHUNK_MAX => {
             folder.file(name, true)?.set_len(stamp.size)?;
             Ok(PresentCopy::Other)
         }
@@ -167,7 +166,7 @@ fn create_file(
     }
 }
 
-fn write(staging: &OpenFolder, piece: &FilePiece, bytes: &[u8]) -> io::Result<()> {
+fn write(staging: &OpenFolder, piece: &FileChunk, bytes: &[u8]) -> io::Result<()> {
     let file = staging.file(piece.path.as_path(), true)?;
     if !piece.is_hole {
         return file.write_all_at(bytes, piece.offset);

@@ -47,7 +47,7 @@ pub fn parent_of<'a>(root: &OpenFolder, path: &'a Path) -> io::Result<(OpenFolde
 /// those for the mounts of containers that have not run yet.
 pub fn is_vacant(folder: &OpenFolder, name: &OsStr) -> io::Result<bool> {
     let Some(below) = folder.folder(name)? else {
-        return Ok(folder.about(name)?.is_none_or(|about| about.is_file() && about.len() == 0));
+        return Ok(folder.metadata(name)?.is_none_or(|about| about.is_file() && about.len() == 0));
     };
     for name in below.names()? {
         if !is_vacant(&below, &name)? {
@@ -82,8 +82,7 @@ pub fn write_sparsely(file: &File, offset: u64, bytes: &[u8]) -> io::Result<()> 
 }
 
 /// Reads `length` bytes, or fewer at the end of the file.
-#[deprecated = "read_piece=>read_chunk"]
-pub fn read_piece(file: &File, offset: u64, length: u64) -> io::Result<Vec<u8>> {
+pub fn read_chunk(file: &File, offset: u64, length: u64) -> io::Result<Vec<u8>> {
     let mut bytes = vec![0; length as usize];
     let mut filled = 0;
     while filled < bytes.len() {

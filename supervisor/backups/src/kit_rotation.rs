@@ -16,7 +16,7 @@ use thermidor_backup::vault::HomeAndVault;
 use thermidor_backup::vault::VaultClient;
 use thermidor_backup::vault_connection::VaultConnection;
 use thermidor_friends::friends::spread_connection::{
-    access, challenge_file, connect_to_spread, spread_folder,
+    challenge_file, connect_to_spread, holder_access, spread_folder,
 };
 use thermidor_friends::friends::transport_identity;
 use thermidor_friends::friends::vault_connection::{connect_to_vault, connect_with_kit, pinned_key};
@@ -272,7 +272,7 @@ impl KitHandover<'_> {
             let folder = spread_folder(state, subject)?;
             sign_again(
                 friend,
-                access(connection, &self.paths.data, &folder),
+                holder_access(connection, &self.paths.data, &folder),
                 folder,
                 self.before,
                 state.generation,
@@ -305,15 +305,15 @@ impl KitHandover<'_> {
 
             let failure = if record.failure == was.failure { None } else { record.failure.clone() };
             let reason_of =
-                |failure: &Option<BackupFailure>| failure.as_ref().map(|failure| failure.why.clone());
+                |failure: &Option<BackupFailure>| failure.as_ref().map(|failure| failure.error.clone());
             // A failure with the same reason as before is recorded already.
             if record != was && (failure.is_none() || reason_of(&record.failure) != reason_of(&was.failure)) {
                 let was = Box::new(was);
                 let record = Box::new(record);
                 let subject = subject.clone();
-                self.record(Command::NoteBackup { subject, friend: friend.clone(), was, record }).await?;
+                self.record(Command::RecordBackup { subject, friend: friend.clone(), was, record }).await?;
             }
-            failures.extend(failure.map(|failure| format!("{subject}: {}", failure.why)));
+            failures.extend(failure.map(|failure| format!("{subject}: {}", failure.error)));
         }
 
         anyhow::ensure!(failures.is_empty(), "{}", failures.join("; "));
@@ -332,7 +332,7 @@ impl KitHandover<'_> {
         let folder = self.state.backup_folder_at(subject, friend);
         VaultJob {
             restic: self.restic,
-            at: connection.local_address(),
+            address: connection.local_address(),
             kit: self.new,
             home: connection.place().map_or(&self.home, |place| &place.home).clone(),
             is_place: connection.place().is_some(),

@@ -21,8 +21,7 @@ pub enum UnknownAddress {
 
 /// The home's addresses as the internet sees them. No IPv6 address is looked up, because a radiator's own is not the
 /// home's.
-#[deprecated = "seen=>public_addresses"]
-pub async fn seen(
+pub async fn public_addresses(
     given: &[IpAddr],
     gateway: Option<&MailGateway>,
     resolver: &Resolver,
@@ -64,8 +63,7 @@ pub fn is_at_router(given: &[IpAddr], gateway: Option<&MailGateway>) -> bool {
 }
 
 /// The addresses for the records. Connections may leave by a VPN, so the router is asked whenever an address is new.
-#[deprecated = "arriving=>addresses_for_records"]
-pub async fn arriving(
+pub async fn addresses_for_records(
     is_at_router: bool,
     seen: Vec<IpAddr>,
     known: &[IpAddr],

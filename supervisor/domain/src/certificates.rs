@@ -117,7 +117,8 @@ impl StoredCertificate {
     /// As with the web server's own certificates, the last third of its life is the time for the renewal.
     fn standing(&self, directory: &str, thefts: u64, now_ms: UnixMs) -> Standing {
         let chain = &self.pair.chain_pem;
-        let (Ok(ends_ms), Ok(life_ms)) = (certificate::ends_ms(chain), certificate::life_ms(chain)) else {
+        let (Ok(ends_ms), Ok(life_ms)) = (certificate::ends_ms(chain), certificate::lifetime_ms(chain))
+        else {
             return Standing::Missing;
         };
 
@@ -229,7 +230,7 @@ impl PendingCertificate {
         };
 
         // An authority gives only a few certificates a week, so none is thrown away because the clock here is wrong.
-        let life_ms = certificate::life_ms(&pair.chain_pem)?;
+        let life_ms = certificate::lifetime_ms(&pair.chain_pem)?;
         let midlife_ms = certificate::ends_ms(&pair.chain_pem)? - life_ms / 2;
         certificate::check(&pair.chain_pem, &pair.key_pem, &site.name, midlife_ms)?;
 

@@ -4,7 +4,7 @@ use crate::acme::Authority;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use thermidor_model::gateway::MailGateway;
-use thermidor_model::site_dns::{KeptSite, SITE_CERTIFICATE_SECRETS};
+use thermidor_model::site_dns::{KeptSite, SITE_CERTIFICATE_SECRET_PREFIX};
 use thermidor_model::state::Sealed;
 use thermidor_model::{NodeId, State};
 
@@ -36,7 +36,8 @@ impl Duties {
         }
 
         let sites = home.kept_sites();
-        let has_certificates = state.secrets.keys().any(|name| name.starts_with(SITE_CERTIFICATE_SECRETS));
+        let has_certificates =
+            state.secrets.keys().any(|name| name.starts_with(SITE_CERTIFICATE_SECRET_PREFIX));
         if sites.is_empty() && state.site_records.is_empty() && !has_certificates {
             return None;
         }

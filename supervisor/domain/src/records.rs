@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use thermidor_api::format::listed;
 use thermidor_dns::{DnsError, Resolver};
 use thermidor_model::event::SiteEvent;
-use thermidor_model::site_dns::{FoundName, KeptSite, OwnRecords, SiteStep, next_step};
+use thermidor_model::site_dns::{KeptSite, NameRecords, OwnRecords, SiteStep, next_step};
 use thermidor_model::{Command, Problem, ProblemCode, State};
 use thermidor_radiator::command_support::{record, record_event};
 use thermidor_raft::Node;
@@ -22,7 +22,7 @@ pub(crate) enum RecordError {
     #[error(transparent)]
     Provider(#[from] ProviderError),
     #[error("{}, which is not the home's", describe(.found))]
-    Foreign { found: FoundName, wanted: BTreeSet<IpAddr>, was_own: bool },
+    Foreign { found: NameRecords, wanted: BTreeSet<IpAddr>, was_own: bool },
     #[error("the provider has its record, but the domain's name servers don't")]
     Unpublished,
     #[error("it is in the DNS, but the LAN's resolver gives no address for it")]
@@ -41,11 +41,11 @@ fn texts(addresses: &BTreeSet<IpAddr>) -> Vec<String> {
     addresses.iter().map(IpAddr::to_string).collect()
 }
 
-fn describe(found: &FoundName) -> String {
+fn describe(found: &NameRecords) -> String {
     match found {
-        FoundName::Addresses(addresses) => format!("it has a record with {}", listed(&texts(addresses))),
-        FoundName::Alias(target, _) => format!("it is an alias of {target}"),
-        FoundName::Wildcard(addresses) => format!("a wildcard gives it {}", listed(&texts(addresses))),
+        NameRecords::Addresses(addresses) => format!("it has a record with {}", listed(&texts(addresses))),
+        NameRecords::Alias(target, _) => format!("it is an alias of {target}"),
+        NameRecords::Wildcard(addresses) => format!("a wildcard gives it {}", listed(&texts(addresses))),
     }
 }
 
@@ -78,7 +78,7 @@ impl RecordError {
 /// Records which values at a name are the home's. This comes before each write, so a radiator that is cut off from the
 /// home writes nothing, and after a failover the next radiator knows the values as the home's.
 pub(crate) async fn record_ownership(node: &Node, name: &str, own: Option<OwnRecords>) -> anyhow::Result<()> {
-    record(node, Command::NoteSiteRecords { name: name.to_owned(), own }).await
+    record(node, Command::RecordSiteRecords { name: name.to_owned(), own }).await
 }
 
 /// The addresses to which a site's name is to lead.
@@ -92,10 +92,13 @@ pub(crate) async fn wanted(
     }
 
     let resolver = Resolver::new(site.dns.resolver.as_deref()).await?;
-    let seen = addresses::seen(&site.dns.addresses, duties.gateway.as_ref(), &resolver).await?;
+    let seen = addresses::public_addresses(&site.dns.addresses, duties.gateway.as_ref(), &resolver).await?;
     let is_at_router = addresses::is_at_router(&site.dns.addresses, duties.gateway.as_ref());
     let known = state.site_records.get(&site.name).map(|own| Vec::from_iter(own.addresses.iter().copied()));
-    Ok(addresses::arriving(is_at_router, seen, &known.unwrap_or_default()).await?.into_iter().collect())
+    Ok(addresses::addresses_for_records(is_at_router, seen, &known.unwrap_or_default())
+        .await?
+        .into_iter()
+        .collect())
 }
 
 /// Makes a site's name lead to the wanted addresses, and checks that clients can resolve it.
@@ -108,7 +111,7 @@ pub(crate) async fn keep(
     let zone = ZoneName::open(node, state, &site.dns, &site.name).await?;
     let known = state.site_records.get(&site.name);
     let found = zone.find(known.is_some()).await?;
-    let is_adopted = matches!(&found, FoundName::Addresses(addresses) if !addresses.is_empty());
+    let is_adopted = matches!(&found, NameRecords::Addresses(addresses) if !addresses.is_empty());
     let own = known.cloned().unwrap_or(OwnRecords { is_adopted, ..OwnRecords::default() });
 
     match next_step(&found, wanted, &own.addresses, site.is_for_lan) {

@@ -11,7 +11,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use thermidor_host::clock::unix_ms;
-use thermidor_model::site_dns::{KeptSite, SITE_CERTIFICATE_SECRETS, certificate_secret};
+use thermidor_model::site_dns::{KeptSite, SITE_CERTIFICATE_SECRET_PREFIX, certificate_secret};
 use thermidor_model::{Command, Problem, ProblemCode, State};
 use thermidor_radiator::command_support::{current_state, record};
 use thermidor_radiator::observed::SharedObserved;
@@ -311,7 +311,7 @@ impl Upkeep {
         }
 
         for name in state.secrets.keys() {
-            let Some(site_name) = name.strip_prefix(SITE_CERTIFICATE_SECRETS) else { continue };
+            let Some(site_name) = name.strip_prefix(SITE_CERTIFICATE_SECRET_PREFIX) else { continue };
             // A site may come back, and an authority gives only a few certificates a week for one name.
             let is_good = matches!(
                 certificates::standing(&self.node, state, duties, site_name),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use thermidor_dns::{DnsError, Kind, Resolver, UNUSED_LABEL, Writer};
 use thermidor_model::State;
 use thermidor_model::mail::dns_records::RecordKind;
-use thermidor_model::site_dns::{FoundName, SiteDns};
+use thermidor_model::site_dns::{NameRecords, SiteDns};
 use thermidor_raft::Node;
 use tokio::time::{Instant, sleep};
 
@@ -70,15 +70,15 @@ impl ZoneName {
 
     /// Finds what the name has now. `is_known` says that the home has written there before, so the name servers may
     /// still be behind the provider.
-    pub(crate) async fn find(&self, is_known: bool) -> Result<FoundName, DnsError> {
+    pub(crate) async fn find(&self, is_known: bool) -> Result<NameRecords, DnsError> {
         let published = self.published().await?;
         if self.is_from_wildcard(&published).await? {
-            return Ok(FoundName::Wildcard(published));
+            return Ok(NameRecords::Wildcard(published));
         }
         if self.name != self.origin
             && let Some(target) = self.listed(Kind::CNAME).await?.pop()
         {
-            return Ok(FoundName::Alias(target, published));
+            return Ok(NameRecords::Alias(target, published));
         }
 
         let mut addresses = BTreeSet::from_iter(parse_addresses(self.listed(Kind::A).await?));
@@ -87,7 +87,7 @@ impl ZoneName {
         if !is_known {
             addresses.extend(published);
         }
-        Ok(FoundName::Addresses(addresses))
+        Ok(NameRecords::Addresses(addresses))
     }
 
     /// A wildcard answers for the names beside this name. It answers for the names below only if this has no record.

@@ -1,7 +1,7 @@
 //! Which radiator calls friends and places for the home as a whole, and how soon it tries again.
 
 use thermidor_model::NodeId;
-use thermidor_model::backup::RETRY_DEFAULT_MS;
+use thermidor_model::backup::RETRY_DELAY_DEFAULT_MS;
 use thermidor_model::state::State;
 
 /// The radiator that backs the home itself up, which is usually the leader. A witness holds no keys: while one leads,
@@ -15,5 +15,8 @@ pub fn home_backup_radiator(state: &State, leader: Option<NodeId>) -> Option<Nod
 /// service, because a lost home is recovered from this backup.
 pub fn retry_ms(state: &State) -> u64 {
     let services = state.spec().into_iter().flat_map(|spec| spec.services.values());
-    services.filter_map(|service| Some(service.backup.as_ref()?.retry_ms)).min().unwrap_or(RETRY_DEFAULT_MS)
+    services
+        .filter_map(|service| Some(service.backup.as_ref()?.retry_ms))
+        .min()
+        .unwrap_or(RETRY_DELAY_DEFAULT_MS)
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::backups::PreparedPlace;
 use thermidor_backup::place::{
-    FolderAnswer, FolderRequest, FolderStore, OwnPlace, PlaceError, Store, Writer, prepare_folder,
+    FolderRequest, FolderResponse, FolderStore, OwnPlace, PlaceError, Store, Writer, prepare_folder,
 };
 use thermidor_backup::recovery_kit::Kit;
 use thermidor_backup::restic::Secret;
@@ -32,7 +32,7 @@ const CALL_TIMEOUT: Duration = FolderRequest::TIMEOUT.saturating_add(Duration::f
 pub struct FolderCall(HomeName, FolderRequest);
 
 /// The response to a [`FolderCall`].
-pub struct FolderReply(Result<FolderAnswer, PlaceError>);
+pub struct FolderReply(Result<FolderResponse, PlaceError>);
 
 impl MemberCall for FolderCall {
     const NAME: &'static str = "backup-folder";
@@ -67,7 +67,7 @@ impl Body for FolderReply {
     }
 
     fn from_bytes(bytes: Bytes) -> Result<Self, BodyError> {
-        let (mut answer, content) = decode_body::<Result<FolderAnswer, PlaceError>>(&bytes)?;
+        let (mut answer, content) = decode_body::<Result<FolderResponse, PlaceError>>(&bytes)?;
         if let Ok(answer) = &mut answer {
             answer.content = content;
         }
@@ -76,8 +76,10 @@ impl Body for FolderReply {
 }
 
 /// Handles another radiator's request. Only a folder that home.yaml names can be reached this way.
-#[deprecated = "answer=>handle_folder_call"]
-pub async fn answer(node: &Node, FolderCall(name, request): FolderCall) -> anyhow::Result<FolderReply> {
+pub async fn handle_folder_call(
+    node: &Node,
+    FolderCall(name, request): FolderCall,
+) -> anyhow::Result<FolderReply> {
     let state = node.state().borrow();
     let Some(PlaceKind::Folder(path)) = state.backup_place(&name).map(|place| place.address.kind()) else {
         anyhow::bail!("it does not know the place {name} yet");

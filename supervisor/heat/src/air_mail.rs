@@ -217,11 +217,11 @@ impl AirWatch {
             self.at_home_s = Some(at_s);
         }
         let is_away = spec.presence_away && self.at_home_s.is_none_or(|home_s| at_s - home_s > LEAVING_S);
-        let is_watched = is_away || spec.presence_hours.iter().any(|hours| hours.holds(minute_of_day));
+        let is_watched = is_away || spec.presence_hours.iter().any(|hours| hours.contains(minute_of_day));
 
         if is_watched && air.present == Some(true) {
             let time = format!("{:02}:{:02}", minute_of_day / 60, minute_of_day % 60);
-            let away = if is_away { format!(", and the mode is {}", mode.word()) } else { String::new() };
+            let away = if is_away { format!(", and the mode is {}", mode.name()) } else { String::new() };
             let text = format!("somebody is in {} at {time}{away}", room.name);
             self.presence = Some((at_s, room.notice(ProblemCode::Presence, text, 0)));
         }

@@ -147,7 +147,7 @@ async fn save_and_propose(file: Arc<LedgerFile>, ledger: Ledger, home: Option<No
     }
 
     let Some(node) = home else { return };
-    match node.propose(Command::NoteEnergy { node: node.id(), ledger }, within(PROPOSE_TIMEOUT)).await {
+    match node.propose(Command::RecordEnergy { node: node.id(), ledger }, within(PROPOSE_TIMEOUT)).await {
         Ok(Outcome::Refused(error)) => warn!("the home refuses this radiator's count of energy: {error}"),
         Ok(_) => {}
         Err(e) => warn!("can't give the home this radiator's count of energy: {e}"),

@@ -56,8 +56,7 @@ fn now_ms() -> i64 {
 }
 
 /// Responds to another radiator with what this one knows.
-#[deprecated = "answer=>handle"]
-pub fn answer(shared: &SharedHeat, _: ShowHeaters) -> HeaterNews {
+pub fn handle(shared: &SharedHeat, _: ShowHeaters) -> HeaterNews {
     let facts = shared.lock();
     let mut news = facts.heaters.news(now_ms());
     news.draw = facts.draw;
@@ -128,7 +127,7 @@ impl HeaterMonitor {
             let shared = self.shared.clone();
             AbortingTask(thermidor_worker::spawn(async move {
                 let is_direct = announce(&node, &declaration, id, &message).await;
-                shared.lock().heaters.note_announced(id, polled_ms, message.notice, is_direct);
+                shared.lock().heaters.record_announced(id, polled_ms, message.notice, is_direct);
             }))
         });
     }
@@ -146,7 +145,7 @@ impl Worker for HeaterMonitor {
     async fn work(&mut self) -> anyhow::Result<()> {
         let me = self.node.id();
         let state = self.states.borrow();
-        let others = HeaterWatch::to_ask(&state, me);
+        let others = HeaterWatch::peers_to_poll(&state, me);
         let polled_ms = now_ms();
         self.is_polling = !others.is_empty();
         if !self.is_polling {
@@ -164,7 +163,7 @@ impl Worker for HeaterMonitor {
 
         let duties = {
             let watch = &mut self.shared.lock().heaters;
-            watch.hear(&state, polled_ms, responses.into_iter().flatten().collect());
+            watch.receive_round(&state, polled_ms, responses.into_iter().flatten().collect());
             self.switching.retain(|id, task| watch.is_silent(&state, *id) && !task.0.is_finished());
             watch.duties(&state, me)
         };
@@ -186,7 +185,7 @@ impl Worker for HeaterMonitor {
             return std::future::pending().await;
         }
         let me = self.node.id();
-        self.states.wait_for(|state| !HeaterWatch::to_ask(state, me).is_empty()).await?;
+        self.states.wait_for(|state| !HeaterWatch::peers_to_poll(state, me).is_empty()).await?;
         Ok(())
     }
 }
@@ -218,7 +217,7 @@ async fn switch_off(node: Node, declaration: SealedDeclaration, shared: SharedHe
         match async { ForeignPlug::switch_off(switch_of(&node, &state, radiator)?).await }.await {
             Ok(plug) => {
                 info!("{name} is silent, so its heater has been sent `off`");
-                shared.lock().heaters.note_off(radiator, sent_ms);
+                shared.lock().heaters.record_off(radiator, sent_ms);
                 return plug.repeat_if_unconfirmed().await;
             }
             Err(error) if has_failed => debug!("still can't switch off the heater of {name}: {error:#}"),

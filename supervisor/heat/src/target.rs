@@ -24,7 +24,7 @@ pub async fn set_target(
         None => Vec::new(),
     };
     let done = propose_command(node, Command::Target { radiator, celsius }).await?;
-    Ok(Warned { answer: done, warnings })
+    Ok(Warned { response: done, warnings })
 }
 
 pub async fn set_target_until(
@@ -43,7 +43,7 @@ pub async fn set_target_until(
     let warnings = check_target(&state, &radiator, celsius)?;
     ensure_clock_agrees(node, "--until").await?;
     let done = propose_command(node, Command::TargetUntil { radiator, celsius, until_ms }).await?;
-    Ok(Warned { answer: done, warnings })
+    Ok(Warned { response: done, warnings })
 }
 
 /// Sets a target that ends at the schedule's next step. Without a schedule the target stays.
@@ -60,7 +60,7 @@ pub async fn dial(
         Some(until_ms) => set_target_until(node, radiator, celsius, until_ms).await?,
         None => set_target(node, radiator, Some(celsius)).await?,
     };
-    Ok(Warned { answer: SetTarget { celsius, until_ms }, warnings })
+    Ok(Warned { response: SetTarget { celsius, until_ms }, warnings })
 }
 
 /// Returns the time of the schedule's next step by the local clock, which may change to summer time before then.
@@ -96,7 +96,7 @@ pub async fn boost(
     let present_c = state.overrides.target_at(&radiator, unix_ms());
     let celsius = boosted_c(spec, usual_c, temperature_c).max(present_c.unwrap_or(FROST_C));
     let Warned { warnings, .. } = set_target_until(node, radiator, celsius, until_ms).await?;
-    Ok(Warned { answer: SetTarget { celsius, until_ms: Some(until_ms) }, warnings })
+    Ok(Warned { response: SetTarget { celsius, until_ms: Some(until_ms) }, warnings })
 }
 
 /// Refuses a target that is out of range, and returns the warnings about any other.
@@ -122,7 +122,7 @@ fn check_target(state: &State, radiator: &RadiatorName, target_c: f64) -> Result
 fn held_instead(spec: &RadiatorSpec, target_c: f64, mode: Mode) -> Option<(f64, String)> {
     let held_c = target_in_mode(spec, target_c, mode);
     let reason = if held_c < target_in_mode(spec, target_c, Mode::Home) {
-        format!("the mode is {}", mode.word())
+        format!("the mode is {}", mode.name())
     } else if held_c > target_c.max(FROST_C) {
         "that is its `comfort.minimum`".to_owned()
     } else if held_c > target_c {

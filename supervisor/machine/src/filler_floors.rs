@@ -21,8 +21,7 @@ pub const ENDS: f64 = 0.0;
 const FILE: &str = "filler-floors.json";
 
 /// How long filler goes on without a sign of life from the daemon.
-#[deprecated = "SILENCE_MAX=>SILENCE_TIMEOUT"]
-pub const SILENCE_MAX: Duration = Duration::from_secs(20);
+pub const SILENCE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How often the guard checks the file.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -80,7 +79,7 @@ impl FloorsWatch {
         let time = std::fs::metadata(run_dir.join(FILE)).and_then(|file| file.modified()).ok();
         match &mut self.touched {
             Some((known, since)) if Some(*known) == time => {
-                since.take_if(|since| now.duration_since(*since) >= SILENCE_MAX).is_some()
+                since.take_if(|since| now.duration_since(*since) >= SILENCE_TIMEOUT).is_some()
             }
             touched => {
                 *touched = time.map(|time| (time, Some(now)));

@@ -21,8 +21,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A request to the active radiator, which alone knows the configuration that it writes.
 #[derive(Serialize, Deserialize)]
-#[deprecated = "ConfigQuestion=>ConfigQuery"]
-pub struct ConfigQuestion(ServiceName);
+pub struct ConfigQuery(ServiceName);
 
 /// Whether the mail server has taken its newest configuration.
 #[derive(Debug, Serialize, Deserialize)]
@@ -33,7 +32,7 @@ pub enum ConfigProgress {
     NotRunning,
 }
 
-impl MemberCall for ConfigQuestion {
+impl MemberCall for ConfigQuery {
     const NAME: &'static str = "mail-config";
     type Response = ConfigProgress;
 }
@@ -44,7 +43,7 @@ pub(super) async fn await_changes(parts: &MailParts, service: &ServiceName) -> R
     loop {
         let active = parts.node.state().borrow().active_radiator(service);
         let Some(active) = active else { return Ok(false) };
-        let reason = match call(&parts.node, active, &ConfigQuestion(service.clone()), CALL_TIMEOUT).await {
+        let reason = match call(&parts.node, active, &ConfigQuery(service.clone()), CALL_TIMEOUT).await {
             Ok(ConfigProgress::InForce) => return Ok(true),
             Ok(ConfigProgress::NotRunning) => return Ok(false),
             Ok(ConfigProgress::Pending) => "it still has its former configuration".to_owned(),
@@ -62,8 +61,8 @@ pub(super) async fn await_changes(parts: &MailParts, service: &ServiceName) -> R
 }
 
 /// Handles a [`ConfigQuery`] for the container on this radiator.
-pub async fn config_progress(parts: &MailParts, query: ConfigQuestion) -> anyhow::Result<ConfigProgress> {
-    let ConfigQuestion(service) = query;
+pub async fn config_progress(parts: &MailParts, query: ConfigQuery) -> anyhow::Result<ConfigProgress> {
+    let ConfigQuery(service) = query;
     if !parts.shared.lock().is_running(&service) {
         return Ok(ConfigProgress::NotRunning);
     }

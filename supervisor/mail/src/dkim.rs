@@ -191,12 +191,12 @@ async fn carry_out(
         DkimStep::Wait { for_ms } => return Ok(Duration::from_millis(for_ms)),
         DkimStep::Retire => DkimChange::Retire,
         DkimStep::Make => make_key(parts, service).await?,
-        DkimStep::Look { public, tell, again_ms } => {
+        DkimStep::Check { public, should_report, retry_delay_ms } => {
             let domains = domains_without(settings, &public).await;
-            match (domains.is_empty(), tell) {
+            match (domains.is_empty(), should_report) {
                 (true, _) => DkimChange::Seen { name: public.name },
                 (false, true) => DkimChange::Missing { name: public.name, domains },
-                (false, false) => return Ok(Duration::from_millis(again_ms)),
+                (false, false) => return Ok(Duration::from_millis(retry_delay_ms)),
             }
         }
     };

@@ -168,15 +168,14 @@ pub(super) async fn run_in(
 
     let request = ToolRequest { service: service.clone(), tool };
     if active == parts.node.id() {
-        return Ok(answer_member(parts, request).await?);
+        return Ok(handle_tool_request(parts, request).await?);
     }
     let response = call(&parts.node, active, &request, CALL_TIMEOUT).await;
     Ok(response.map_err(|why| ToolError::Silent { radiator: state.name_of(active), why })??)
 }
 
 /// Runs a command on this radiator, for this member or another.
-#[deprecated = "answer_member=>handle_tool_request"]
-pub async fn answer_member(parts: &MailParts, request: ToolRequest) -> Result<String, ToolFailure> {
+pub async fn handle_tool_request(parts: &MailParts, request: ToolRequest) -> Result<String, ToolFailure> {
     let ToolRequest { service, tool } = request;
     let is_mail = parts.node.state().borrow().mail_settings(&service).is_some();
     if !is_mail {

@@ -47,16 +47,16 @@ mod turns;
 mod webmail;
 
 pub use config::MailConfigs;
-pub use config_in_force::{ConfigProgress, ConfigQuestion, config_progress};
+pub use config_in_force::{ConfigProgress, ConfigQuery, config_progress};
 pub use daemon_parts::MailParts;
-pub use in_container::{ToolRequest, answer_member};
+pub use in_container::{ToolRequest, handle_tool_request};
 pub use login_pauses::LoginPauses;
 pub use new_logins::{check_declared_logins, check_reopening};
 pub use own_mailbox::change_own_mailbox;
 pub use problems::problems;
 
 use thermidor_api::mail::MailRequest;
-use thermidor_api::{CommandError, EncodedAnswer};
+use thermidor_api::{CommandError, EncodedResponse};
 use thermidor_model::ServiceName;
 use thermidor_model::telemetry::Report;
 use thermidor_worker::Workers;
@@ -83,12 +83,11 @@ pub fn spawn_workers(workers: &Workers, parts: MailParts, reports: watch::Receiv
 }
 
 /// Carries out a command of `thermidor mail` for one service.
-#[deprecated = "answer=>handle_request"]
-pub async fn answer(
+pub async fn handle_request(
     parts: &MailParts,
     service: ServiceName,
     request: MailRequest,
-) -> Result<EncodedAnswer, CommandError> {
+) -> Result<EncodedResponse, CommandError> {
     match request {
         MailRequest::People(request) => people::handle(parts, service, request).await,
         MailRequest::Dns(request) => dns::handle(parts, service, request).await,

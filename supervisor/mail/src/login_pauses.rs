@@ -43,8 +43,7 @@ impl LoginPauses {
     }
 
     /// Takes back only the last try: people who have an account must not use it to clear their guesses at another.
-    #[deprecated = "was_not_wrong=>take_back"]
-    pub fn was_not_wrong(&mut self, client: IpAddr) {
+    pub fn take_back(&mut self, client: IpAddr) {
         if let Some((wrong, _)) = self.0.get_mut(&source_of(client)) {
             *wrong = wrong.saturating_sub(1);
         }
@@ -70,7 +69,7 @@ mod tests {
         let later = start + BACKOFF.first;
         assert_eq!(pauses.begin(client, later), Ok(()));
         assert_eq!(pauses.begin(client, later), Err(BACKOFF.first * 2));
-        pauses.was_not_wrong(client);
+        pauses.take_back(client);
         assert_eq!(pauses.begin(client, later), Err(BACKOFF.first));
 
         for _ in 0..TRIES_FREE {

@@ -3,7 +3,7 @@
 use crate::daemon_parts::MailParts;
 use crate::people::{PasswordRefusal, change_own_password, new_own_app_password, notify_of_change};
 use std::time::{Duration, Instant};
-use thermidor_api::mail::people::{MailboxChange, MailboxForm, MailboxOutcome, deed};
+use thermidor_api::mail::people::{MailboxChange, MailboxForm, MailboxOutcome, change_text};
 use thermidor_model::event::MailboxChangeKind;
 use tracing::{info, warn};
 
@@ -38,12 +38,12 @@ pub async fn change_own_mailbox(parts: &MailParts, form: MailboxForm) -> Mailbox
         }
     };
     if !matches!(result, Err(PasswordRefusal::Wrong)) {
-        parts.pauses.lock().was_not_wrong(client);
+        parts.pauses.lock().take_back(client);
     }
 
     match result {
         Ok(outcome) => {
-            info!(%service, account, %client, "somebody {} on the page", deed(&change));
+            info!(%service, account, %client, "somebody {} on the page", change_text(&change));
             let parts = parts.clone();
             let address = format!("{account}@{}", settings.domain);
             // The response must not wait for a mail server that is moving.

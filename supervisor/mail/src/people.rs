@@ -6,8 +6,8 @@ use super::in_container::{Tool, run_in};
 use rand::RngExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use thermidor_api::mail::people::{AliasLine, AppPasswordLine, PeopleRequest, deed};
-use thermidor_api::{CommandError, Done, EncodedAnswer};
+use thermidor_api::mail::people::{AliasLine, AppPasswordLine, PeopleRequest, change_text};
+use thermidor_api::{CommandError, Done, EncodedResponse};
 use thermidor_model::event::{MailEvent, MailEventKind, MailboxChangeKind};
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::people::{GUESSABLE_PASSWORD, PASSWORD_MIN, PeopleChange, is_guessable};
@@ -42,7 +42,7 @@ pub(super) async fn handle(
     parts: &MailParts,
     service: ServiceName,
     request: PeopleRequest,
-) -> Result<EncodedAnswer, CommandError> {
+) -> Result<EncodedResponse, CommandError> {
     let state = parts.node.state().borrow();
     if state.mail_settings(&service).is_none() {
         return Err(CommandError::advised(
@@ -161,7 +161,7 @@ pub(super) async fn notify_of_change(
     client: IpAddr,
     change: MailboxChangeKind,
 ) {
-    let notice = Tool::SendPasswordNotice { to: address.clone(), client, deed: deed(&change) };
+    let notice = Tool::SendPasswordNotice { to: address.clone(), client, deed: change_text(&change) };
     let event = MailEventKind::ChangedOnPage { address: address.clone(), client, change };
     record_event(&parts.node, MailEvent::new(service, event)).await;
     if let Err(reason) = run_in(parts, service, notice).await {

@@ -210,7 +210,7 @@ impl Expiry {
 
         // Caddy begins to renew when a third is left.
         let chain = state.acme_chain(service)?;
-        let warning_ms = EXPIRY_WARNING_MS.min(certificate::life_ms(chain).ok()? / 6);
+        let warning_ms = EXPIRY_WARNING_MS.min(certificate::lifetime_ms(chain).ok()? / 6);
         let hint = "the web server has not renewed it, and `thermidor web` shows what that needs";
         Some(Self { ends_ms: certificate::ends_ms(chain).ok()?, warning_ms, hint })
     }

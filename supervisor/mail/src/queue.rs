@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use thermidor_api::mail::queue::{
     AttemptEnd, DeliveryAttempt, HeldMail, MailQueue, QueueRequest, QueuedMessage, QueuedRecipient, SentTest,
 };
-use thermidor_api::{CommandError, EncodedAnswer};
+use thermidor_api::{CommandError, EncodedResponse};
 use thermidor_model::spec::{MailSpec, mail_domain};
 use thermidor_model::{ServiceName, State};
 use thermidor_radiator::service_logs;
@@ -34,7 +34,7 @@ pub(super) async fn handle(
     parts: &MailParts,
     service: ServiceName,
     request: QueueRequest,
-) -> Result<EncodedAnswer, CommandError> {
+) -> Result<EncodedResponse, CommandError> {
     let state = parts.node.state().borrow();
     let Some(settings) = state.mail_settings(&service) else {
         return Err(CommandError::new(format!("{service} is not a service with the recipe `mail`"))

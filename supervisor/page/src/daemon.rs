@@ -4,7 +4,7 @@ use std::io::{BufRead, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_api::page::{PageCall, PageRequest};
-use thermidor_api::{Ask, CommandError, Reply};
+use thermidor_api::{CommandError, Reply, TypedRequest};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::UnixStream;
 
@@ -31,7 +31,7 @@ fn unreachable(error: impl std::fmt::Display) -> CommandError {
     CommandError::no_quorum(format!("this radiator's daemon does not answer: {error}"))
 }
 
-fn decode<A: Ask>(reply: Reply) -> Result<Option<A::Response>, CommandError> {
+fn decode<A: TypedRequest>(reply: Reply) -> Result<Option<A::Response>, CommandError> {
     match reply {
         Reply::Ok(response) => response.decode::<A>().map(Some).map_err(unreachable),
         Reply::Line(_) | Reply::Warning(_) => Ok(None),
@@ -48,21 +48,27 @@ impl Daemon {
         Self { socket: self.socket.clone(), token, is_secure }
     }
 
-    fn line(&self, ask: PageRequest) -> Result<Vec<u8>, CommandError> {
-        let call = PageCall { token: self.token.clone(), is_secure: self.is_secure, ask };
+    fn line(&self, request: PageRequest) -> Result<Vec<u8>, CommandError> {
+        let call = PageCall { token: self.token.clone(), is_secure: self.is_secure, request };
         let mut line = serde_json::to_vec(&call).map_err(|error| CommandError::new(error.to_string()))?;
         line.push(b'\n');
         Ok(line)
     }
 
-    pub async fn follow(&self, ask: impl Ask<Table = PageRequest>) -> Result<ReplyStream, CommandError> {
+    pub async fn follow(
+        &self,
+        ask: impl TypedRequest<Table = PageRequest>,
+    ) -> Result<ReplyStream, CommandError> {
         let line = self.line(ask.into_table())?;
         let mut stream = UnixStream::connect(&self.socket).await.map_err(unreachable)?;
         stream.write_all(&line).await.map_err(unreachable)?;
         Ok(ReplyStream(BufReader::new(stream).lines()))
     }
 
-    pub async fn ask<A: Ask<Table = PageRequest>>(&self, ask: A) -> Result<A::Response, CommandError> {
+    pub async fn ask<A: TypedRequest<Table = PageRequest>>(
+        &self,
+        ask: A,
+    ) -> Result<A::Response, CommandError> {
         let exchange = async {
             let mut replies = self.follow(ask).await?;
             loop {
@@ -77,7 +83,10 @@ impl Daemon {
     }
 
     /// Makes a call without `await`, for rustls, whose signer is synchronous.
-    pub fn ask_blocking<A: Ask<Table = PageRequest>>(&self, ask: A) -> Result<A::Response, CommandError> {
+    pub fn ask_blocking<A: TypedRequest<Table = PageRequest>>(
+        &self,
+        ask: A,
+    ) -> Result<A::Response, CommandError> {
         let call = self.line(ask.into_table())?;
         let mut line = String::new();
 

@@ -10,7 +10,7 @@ use axum::http::header::{REFERER, SET_COOKIE};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
 use thermidor_api::mail::people::{MailboxChange, MailboxForm, MailboxOutcome};
-use thermidor_api::page::action::{Deed, DeedReport};
+use thermidor_api::page::action::{DeedReport, PageAction};
 use thermidor_api::page::{Act, HomeYaml, Invite, Mailboxes, OwnMailbox, Right, View, WhoAmI, YamlDraft};
 use thermidor_model::ServiceName;
 
@@ -30,19 +30,19 @@ pub async fn language(Extension(visit): Visited) -> Response {
 }
 
 /// Returns the field that an action's refusal is about, unless the refusal names another.
-fn main_field(deed: &Deed) -> Option<&'static str> {
+fn main_field(deed: &PageAction) -> Option<&'static str> {
     Some(match deed {
-        Deed::AddMailAccount { .. } => "account",
-        Deed::AddBackup { .. } => "place",
-        Deed::SetNtfy { .. } => "url",
-        Deed::Restore { .. } => "path",
-        Deed::Edit { .. } => "text",
+        PageAction::AddMailAccount { .. } => "account",
+        PageAction::AddBackup { .. } => "place",
+        PageAction::SetNtfy { .. } => "url",
+        PageAction::Restore { .. } => "path",
+        PageAction::Edit { .. } => "text",
         _ => return None,
     })
 }
 
 /// Has the daemon carry out an action. If the report holds an error, that is returned instead.
-pub async fn carry_out(visit: &Visit, deed: Deed) -> Result<DeedReport, FormError> {
+pub async fn carry_out(visit: &Visit, deed: PageAction) -> Result<DeedReport, FormError> {
     let field = main_field(&deed).map(str::to_owned);
     let mut report = visit.daemon.ask(Act { deed }).await?;
     match report.error.take() {
@@ -96,7 +96,7 @@ pub async fn edit(Extension(visit): Visited) -> Response {
         // Only the text whose plan was shown is applied; any other gets its plan first.
         let apply = visit.field("apply") == editor::fingerprint(&draft);
         let report =
-            carry_out(&visit, Deed::Edit { revision: draft.revision, text: draft.text.clone(), apply })
+            carry_out(&visit, PageAction::Edit { revision: draft.revision, text: draft.text.clone(), apply })
                 .await?;
 
         Ok(html(StatusCode::OK, editor::page(&view, &draft, Some((&report, apply)), &visit.locale())))

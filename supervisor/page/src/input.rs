@@ -5,7 +5,7 @@ use crate::screens::{Locale, Word, why_no_target};
 use crate::visit::fields;
 use serde_json::Value;
 use thermidor_api::CommandError;
-use thermidor_api::page::action::Deed;
+use thermidor_api::page::action::PageAction;
 use thermidor_api::page::view::HomeView;
 use thermidor_model::mail::people::{APP_PASSWORDS_MAX, PASSWORD_MIN, is_guessable};
 use thermidor_model::{Problem, ProblemCode};
@@ -27,7 +27,7 @@ pub fn number(field: &str, typed: &str) -> Result<f64, FormError> {
 }
 
 /// Reads a form's action. The field `deed` holds it as JSON, and each other field replaces its value of the same name.
-pub fn deed_of(form: &[u8]) -> Result<Deed, FormError> {
+pub fn deed_of(form: &[u8]) -> Result<PageAction, FormError> {
     let mut fields = fields(form);
     let mut deed: Value =
         serde_json::from_str(&fields.remove("deed").unwrap_or_default()).map_err(incomplete)?;
@@ -46,9 +46,13 @@ pub fn deed_of(form: &[u8]) -> Result<Deed, FormError> {
 }
 
 /// Checks an action, and completes it as its form means it. Returns `None` if it would change nothing.
-pub fn checked(mut deed: Deed, view: &HomeView, locale: &Locale) -> Result<Option<Deed>, FormError> {
+pub fn checked(
+    mut deed: PageAction,
+    view: &HomeView,
+    locale: &Locale,
+) -> Result<Option<PageAction>, FormError> {
     match &mut deed {
-        Deed::Target { radiator, until, .. } => {
+        PageAction::Target { radiator, until, .. } => {
             let line = view.status.radiators.iter().find(|line| line.name == radiator.as_str());
             if let Some(word) = line.and_then(|line| why_no_target(view, line)) {
                 return Err(FormError::input("celsius", word));
@@ -62,12 +66,12 @@ pub fn checked(mut deed: Deed, view: &HomeView, locale: &Locale) -> Result<Optio
             }
         }
         // Choosing the present mode again must not remove its end.
-        Deed::SetMode { mode, until: None }
+        PageAction::SetMode { mode, until: None }
             if view.status.mode.is_some_and(|set| set.mode == *mode && set.until_ms.is_some()) =>
         {
             return Ok(None);
         }
-        Deed::SetMode { until: Some(day), .. } => {
+        PageAction::SetMode { until: Some(day), .. } => {
             let today = locale.local(view.now_ms).date();
             if !day.parse::<jiff::civil::Date>().is_ok_and(|day| day > today) {
                 return Err(FormError::input("until", Word::ChooseLaterDay));
@@ -78,7 +82,7 @@ pub fn checked(mut deed: Deed, view: &HomeView, locale: &Locale) -> Result<Optio
                 return Err(FormError::input("until", Word::ChooseEarlierDay));
             }
         }
-        Deed::AddMailAccount { password, .. } => check_password("password", password)?,
+        PageAction::AddMailAccount { password, .. } => check_password("password", password)?,
         _ => {}
     }
     Ok(Some(deed))
@@ -162,7 +166,7 @@ mod tests {
 
         let deed = deed_of(format!("{ACCOUNT}&account=lea+&password=+ends+with+").as_bytes());
         assert!(
-            matches!(deed, Ok(Deed::AddMailAccount { account, password, .. }) if account == "lea" && password == " ends with ")
+            matches!(deed, Ok(PageAction::AddMailAccount { account, password, .. }) if account == "lea" && password == " ends with ")
         );
     }
 

@@ -16,7 +16,7 @@ use axum::response::{AppendHeaders, IntoResponse, Redirect, Response};
 use thermidor_api::CommandError;
 use thermidor_api::page::{ExchangeCookie, LogOut, PeekLink, SparePath, UseLink, WhoAmI, no_login};
 use thermidor_model::Refusal;
-use thermidor_model::page::{LOGIN_MS, is_device_token};
+use thermidor_model::page::{LOGIN_IDLE_TIMEOUT_MS, is_device_token};
 use thermidor_model::refusal::PageRefusal;
 
 /// The header in which the script is given a token.
@@ -35,7 +35,7 @@ fn exposed_name(is_secure: bool) -> &'static str {
 /// The value of `Set-Cookie`. An empty token deletes the cookie.
 fn set_cookie(name: &str, token: &str, path: &str, is_secure: bool) -> String {
     let secure = if is_secure { "; Secure" } else { "" };
-    let age_s = if token.is_empty() { 0 } else { LOGIN_MS / 1000 };
+    let age_s = if token.is_empty() { 0 } else { LOGIN_IDLE_TIMEOUT_MS / 1000 };
     format!("{name}={token}; Path={path}; Max-Age={age_s}; HttpOnly; SameSite=Strict{secure}")
 }
 

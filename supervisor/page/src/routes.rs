@@ -12,7 +12,7 @@ use axum::response::{AppendHeaders, IntoResponse, Response};
 use axum::routing::{get, post};
 use std::sync::Arc;
 use thermidor_api::page::View;
-use thermidor_model::page::LOGIN_MS;
+use thermidor_model::page::LOGIN_IDLE_TIMEOUT_MS;
 
 pub fn router() -> Router {
     let mut router = api::router()
@@ -71,8 +71,10 @@ async fn screen(Extension(visit): Extension<Arc<Visit>>) -> Response {
 /// Returns the empty page that the browser caches, so that its script can say which computers are off while none
 /// answers at this address.
 fn shell(visit: &Visit) -> Response {
-    let caching =
-        [(CACHE_CONTROL, format!("private, max-age={}", LOGIN_MS / 1000)), (VARY, "accept".to_owned())];
+    let caching = [
+        (CACHE_CONTROL, format!("private, max-age={}", LOGIN_IDLE_TIMEOUT_MS / 1000)),
+        (VARY, "accept".to_owned()),
+    ];
     (caching, html(StatusCode::OK, entry::shell(&visit.site(), &visit.locale()))).into_response()
 }
 

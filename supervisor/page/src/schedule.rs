@@ -12,7 +12,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use std::sync::Arc;
 use thermidor_api::CommandError;
-use thermidor_api::page::action::{Deed, SPANS_MAX};
+use thermidor_api::page::action::{PageAction, SPANS_MAX};
 use thermidor_api::page::view::HomeView;
 use thermidor_api::page::{Right, View};
 use thermidor_model::refusal::PageRefusal;
@@ -50,7 +50,7 @@ pub async fn save(Extension(visit): Extension<Arc<Visit>>, Path(name): Path<Stri
         let comfort =
             ComfortSpec { target_c, schedule: periods.iter().map(|(_, span)| span.clone()).collect() };
         let radiator = name.parse().map_err(incomplete)?;
-        let deed = Deed::SetSchedule { radiator, comfort, revision: visit.field("revision") };
+        let deed = PageAction::SetSchedule { radiator, comfort, revision: visit.field("revision") };
         let report =
             carry_out(&visit, deed).await.map_err(|error| point_at_period(error, &periods, present))?;
         if !report.has_ended {
@@ -110,7 +110,7 @@ fn check_overlaps(periods: &Periods, present: &[ComfortSpan]) -> Result<(), Form
             has_hours
                 && !present.contains(span)
                 && other.rank() > span.rank()
-                && (0..7 * DAY_MINUTES).any(|minute| span.holds(minute) && other.holds(minute))
+                && (0..7 * DAY_MINUTES).any(|minute| span.covers(minute) && other.covers(minute))
         };
 
         let obstacle = periods.iter().find(|(other_row, other)| {

@@ -11,12 +11,12 @@ use axum::response::Response;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use thermidor_api::CommandError;
-use thermidor_api::page::action::Deed;
+use thermidor_api::page::action::PageAction;
 use thermidor_api::page::{Act, View};
 use thermidor_api::store::{AppOrder, StoreOffer};
 
 /// Runs an action that prints JSON, and decodes its output.
-async fn read<T: DeserializeOwned>(visit: &Visit, deed: Deed) -> Result<T, CommandError> {
+async fn read<T: DeserializeOwned>(visit: &Visit, deed: PageAction) -> Result<T, CommandError> {
     let report = visit.daemon.ask(Act { deed }).await?;
     match report.error {
         Some(error) => Err(error),
@@ -32,7 +32,7 @@ async fn read<T: DeserializeOwned>(visit: &Visit, deed: Deed) -> Result<T, Comma
 pub async fn search(Extension(visit): Extension<Arc<Visit>>) -> Response {
     let response = async {
         let query = visit.query().remove("search").unwrap_or_default();
-        let results = read(&visit, Deed::SearchStores { text: query.clone() }).await?;
+        let results = read(&visit, PageAction::SearchStores { text: query.clone() }).await?;
         let view = visit.daemon.ask(View).await?;
         Ok(html(StatusCode::OK, store::listing(&view, &query, &results, &visit.locale())))
     };
@@ -41,7 +41,7 @@ pub async fn search(Extension(visit): Extension<Arc<Visit>>) -> Response {
 
 pub async fn show_form(Extension(visit): Extension<Arc<Visit>>, Path(id): Path<String>) -> Response {
     let response = async {
-        let offer = read(&visit, Deed::ShowOffer { id }).await?;
+        let offer = read(&visit, PageAction::ShowOffer { id }).await?;
         let view = visit.daemon.ask(View).await?;
         Ok(html(StatusCode::OK, store::form(&view, &offer, &AppOrder::default(), None, &visit.locale())))
     };
@@ -50,7 +50,7 @@ pub async fn show_form(Extension(visit): Extension<Arc<Visit>>, Path(id): Path<S
 
 pub async fn add(Extension(visit): Extension<Arc<Visit>>, Path(id): Path<String>) -> Response {
     let response = async {
-        let offer: StoreOffer = read(&visit, Deed::ShowOffer { id: id.clone() }).await?;
+        let offer: StoreOffer = read(&visit, PageAction::ShowOffer { id: id.clone() }).await?;
         let answers = fields(&visit.body)
             .into_iter()
             .filter_map(|(name, value)| Some((name.strip_prefix(ANSWER_PREFIX)?.to_owned(), value)));
@@ -66,7 +66,7 @@ pub async fn add(Extension(visit): Extension<Arc<Visit>>, Path(id): Path<String>
 
         // Only the entry and the answers whose plan was shown are applied.
         let apply = visit.field("apply") == store::fingerprint(&order);
-        let report = carry_out(&visit, Deed::AddApp { order: Box::new(order.clone()), apply }).await?;
+        let report = carry_out(&visit, PageAction::AddApp { order: Box::new(order.clone()), apply }).await?;
 
         let view = visit.daemon.ask(View).await?;
         let page = if apply {
@@ -84,7 +84,7 @@ pub async fn remove(Extension(visit): Extension<Arc<Visit>>, Path(name): Path<St
     let response = async {
         let view = visit.daemon.ask(View).await?;
         let apply = visit.head.method == Method::POST;
-        let deed = Deed::RemoveApp { service: name.parse().map_err(incomplete)?, apply };
+        let deed = PageAction::RemoveApp { service: name.parse().map_err(incomplete)?, apply };
         let report = carry_out(&visit, deed).await?;
         Ok(html(StatusCode::OK, store::removal(&view, &name, &report, apply, &visit.locale())))
     };

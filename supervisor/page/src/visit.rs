@@ -14,7 +14,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
 use thermidor_api::page::SiteFacts;
-use thermidor_model::page::LOGIN_MS;
+use thermidor_model::page::LOGIN_IDLE_TIMEOUT_MS;
 use tokio::sync::watch;
 
 const LANGUAGE_COOKIE: &str = "thermidor-language";
@@ -90,5 +90,9 @@ impl Visit {
 }
 
 pub fn language_header(language: Language) -> String {
-    format!("{LANGUAGE_COOKIE}={}; Path=/; Max-Age={}; SameSite=Lax", language.code(), LOGIN_MS / 1000)
+    format!(
+        "{LANGUAGE_COOKIE}={}; Path=/; Max-Age={}; SameSite=Lax",
+        language.code(),
+        LOGIN_IDLE_TIMEOUT_MS / 1000
+    )
 }

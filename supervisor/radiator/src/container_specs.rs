@@ -238,7 +238,7 @@ impl ContainerSpecs {
 
         let version = state.image_version(name, &plan.image.name()).map(str::to_owned);
         plan.image = plan.image.at_version(version);
-        if self.image_trial(name).is_some_and(|trial| trial.why_rejected(&plan.image).is_some()) {
+        if self.image_trial(name).is_some_and(|trial| trial.rejection_reason(&plan.image).is_some()) {
             plan.image = plan.image.at_version(Some(PREVIOUS_IMAGE.to_owned()));
         }
         Ok(plan)

@@ -75,9 +75,8 @@ pub struct Containers {
 
 impl Containers {
     /// Stores what the engine has answered to a start, so that clients get through before other containers have started.
-    #[deprecated = "note_started=>record_started"]
-    pub async fn note_started(&self, started: &ContainerStatus) {
-        let is_running = self.shared.lock().note_running(started, Instant::now());
+    pub async fn record_started(&self, started: &ContainerStatus) {
+        let is_running = self.shared.lock().record_running(started, Instant::now());
         if is_running { self.announce_change() } else { self.refresh().await }
     }
 
@@ -104,8 +103,7 @@ impl Containers {
     }
 
     /// Stores that the engine does not answer, and what still runs according to the kernel.
-    #[deprecated = "note_engine_failure=>record_engine_failure"]
-    pub fn note_engine_failure(&self, error: &EngineError) {
+    pub fn record_engine_failure(&self, error: &EngineError) {
         if self.shared.lock().containers().is_empty() {
             let registered = self.registered_containers();
             self.shared.lock().assume_containers(registered);
@@ -113,7 +111,7 @@ impl Containers {
 
         let state = self.node.state().borrow();
         let is_alive = |found: &ContainerStatus| self.is_alive(&state, found);
-        if self.shared.lock().note_engine_failure(error.to_string(), Instant::now(), is_alive) {
+        if self.shared.lock().record_engine_failure(error.to_string(), Instant::now(), is_alive) {
             self.announce_change();
         }
     }
@@ -205,7 +203,7 @@ async fn until_refresh_is_due(containers: &Containers) {
         match containers.engine.services().await {
             Ok(listed) if listed == standbys => {}
             Ok(_) => return,
-            Err(e) => return containers.note_engine_failure(&e),
+            Err(e) => return containers.record_engine_failure(&e),
         }
     }
 }
@@ -241,7 +239,7 @@ impl Worker for EngineEventFollower {
         let events =
             self.containers.engine.events(since_s).await.context("can't follow the engine's events")?;
         self.events = Some(events.boxed());
-        self.containers.shared.lock().note_event_stream(true);
+        self.containers.shared.lock().record_event_stream(true);
         Ok(())
     }
 
@@ -249,7 +247,7 @@ impl Worker for EngineEventFollower {
         let containers = &self.containers;
         if let Some(events) = self.events.take() {
             let error = list_after_events(events, || containers.refresh()).await;
-            containers.shared.lock().note_event_stream(false);
+            containers.shared.lock().record_event_stream(false);
             debug!("lost the engine's event stream: {error}");
             // The engine may have stopped, and its containers with it.
             containers.refresh().await;

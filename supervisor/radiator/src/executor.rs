@@ -53,7 +53,7 @@ async fn refresh_in_sync_set(
         .context("asking the leader which replicas are in sync")?;
     let has_others =
         |name: &VolumeName| state.volumes.get(name).is_some_and(|volume| volume.in_sync.len() > 1);
-    match containers.node.address_missing() {
+    match containers.node.missing_address_warning() {
         Some(missing) if unproved.iter().any(has_others) => bail!("{missing}; they may hold later writes"),
         _ => Ok(()),
     }
@@ -191,18 +191,18 @@ async fn start(
         .await
         .context("registering the container with the guard")?;
 
-    containers.shared.lock().note_start_request(service);
+    containers.shared.lock().record_start_request(service);
     let started =
         containers.engine.start_leased(service, epoch, || containers.has_lease(service, epoch)).await;
-    containers.shared.lock().note_start_return(service);
+    containers.shared.lock().record_start_return(service);
     match &started {
-        Ok(started) => containers.note_started(started).await,
+        Ok(started) => containers.record_started(started).await,
         Err(_) => containers.refresh().await,
     }
 
     if let Err(refused @ EngineError::Refused { .. }) = &started {
         let mut observed = containers.shared.lock();
-        observed.note_refused_start(service, epoch, refused.to_string(), Instant::now());
+        observed.record_refused_start(service, epoch, refused.to_string(), Instant::now());
     }
     started.context("starting the container")?;
     tracing::info!(%service, epoch, ms = elapsed_ms(began), "started its container");
@@ -240,7 +240,7 @@ async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) -> any
     tracing::info!(%service, epoch, "stopping, within {} s", grace.as_secs());
 
     // The process is inspected before the first signal: a program that is ending may have no handler any more.
-    let pid = containers.shared.lock().container(service).and_then(|c| c.found.pid);
+    let pid = containers.shared.lock().container(service).and_then(|c| c.status.pid);
     let grace = match spec.zip(pid) {
         Some((spec, pid)) => {
             (containers.hooks.before_stop)(containers, service, spec, pid).await.unwrap_or(grace)
@@ -254,7 +254,7 @@ async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) -> any
     let stopped = tokio::select! {
         stopped = containers.engine.stop(service, grace) => stopped,
         Some(()) = until_ended(pid), if is_moving => {
-            containers.shared.lock().note_early_end(service);
+            containers.shared.lock().record_early_end(service);
             containers.announce_change();
             return Ok(());
         }
@@ -283,7 +283,7 @@ async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) -> any
         containers.shared.lock().set_ended(service);
     }
     // Asking the engine again would only take time.
-    containers.note_engine_failure(&error);
+    containers.record_engine_failure(&error);
     stopped
 }
 
@@ -304,7 +304,7 @@ async fn stop_without_engine(pid: u32, grace: impl Future<Output = ()>) -> anyho
 
 async fn kill(containers: &Containers, service: &ServiceName) -> anyhow::Result<()> {
     containers.shared.lock().begin_stop(service);
-    let pid = containers.shared.lock().container(service).and_then(|c| c.found.pid);
+    let pid = containers.shared.lock().container(service).and_then(|c| c.status.pid);
     // The control group is killed first: the engine may hang, and a process that writes must not wait for it.
     if let Some(pid) = pid {
         let fenced = tokio::task::spawn_blocking(move || {

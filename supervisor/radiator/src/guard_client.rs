@@ -84,8 +84,8 @@ impl GuardConnection {
         let known = self.registrations.lock().await.values().cloned().collect::<Vec<_>>();
         let address = self.address.lock().await.clone();
         for registration in known.iter().chain(&address) {
-            if let GuardReply::Refused { why } = fresh.call(registration).await.context(NO_ANSWER)? {
-                warn!(again = ?registration, "the guard refuses to register this again: {why}");
+            if let GuardReply::Refused { reason } = fresh.call(registration).await.context(NO_ANSWER)? {
+                warn!(again = ?registration, "the guard refuses to register this again: {reason}");
             }
         }
 
@@ -96,7 +96,7 @@ impl GuardConnection {
 
     async fn execute(&self, call: &Call) -> anyhow::Result<()> {
         match self.call(call).await? {
-            GuardReply::Refused { why } => bail!("the guard refused: {why}"),
+            GuardReply::Refused { reason } => bail!("the guard refused: {reason}"),
             GuardReply::Done | GuardReply::Status(_) => Ok(()),
         }
     }
@@ -137,7 +137,7 @@ impl GuardConnection {
             let name = service.clone();
             tokio::task::spawn_blocking(move || end_unguarded(&run_dir, &name, epoch)).await??;
             self.registrations.lock().await.remove(service);
-            if self.shared.lock().note_end_unguarded(service, epoch) {
+            if self.shared.lock().record_unguarded_end(service, epoch) {
                 self.shared.request_report();
             }
             bail!("the guard does not answer");
@@ -262,7 +262,7 @@ impl GuardMonitor {
 
         if hello == Call::Ask || Instant::now() >= self.hello_at {
             self.guard.execute(&hello).await?;
-            let absent_max_ms = self.states.borrow().timing.daemon_absent_max_ms;
+            let absent_max_ms = self.states.borrow().timing.daemon_absent_timeout_ms;
             self.hello_at = Instant::now() + Duration::from_millis(absent_max_ms / HELLOS_PER_TIMEOUT);
         }
         self.known_rights = rights;
@@ -280,7 +280,7 @@ impl GuardMonitor {
     fn handle_missing_guard(&self, error: &anyhow::Error) {
         self.guard.end_pauses_without_guard(self.answered_at.elapsed());
         let message = format!("{error:#}. Without it nothing runs here: `{START_GUARD}` starts it");
-        if self.guard.shared.lock().note_missing_guard(message) {
+        if self.guard.shared.lock().record_missing_guard(message) {
             self.guard.shared.wake_reconciler();
             self.guard.shared.request_report();
         }
@@ -429,7 +429,7 @@ mod tests {
         let ended = || shared.lock().missing_guard().cloned().map(|missing| missing.ended);
         assert!(guard.release(&mail, 3).await.is_err());
         assert_eq!(ended(), None, "the guard may only be restarting");
-        assert!(shared.lock().note_missing_guard("it does not answer".into()));
+        assert!(shared.lock().record_missing_guard("it does not answer".into()));
         assert!(guard.release(&mail, 3).await.is_err());
         assert_eq!(ended(), Some(BTreeMap::from([(mail, 3)])));
     }

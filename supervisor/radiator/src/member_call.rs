@@ -1,6 +1,5 @@
 //! Calls between members. Each call is a type that gives the caller and the handler its name and its response type.
 
-use tracing::Instrument as _;
 use bytes::Bytes;
 use futures::FutureExt;
 use serde::de::DeserializeOwned;
@@ -13,6 +12,7 @@ use thermidor_api::CommandError;
 use thermidor_model::{NodeId, Problem};
 use thermidor_raft::{CallError, Handler, Node};
 use tokio::time::Instant;
+use tracing::Instrument as _;
 
 /// A request to a member.
 pub trait MemberCall: Body + Send + 'static {

@@ -33,8 +33,7 @@ const NAMED_REFUSALS_MAX: usize = 3;
 /// Why this radiator has no firewall rules, and which services can't run here for that reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MissingRules {
-    #[deprecated = "why=>error"]
-    pub why: FirewallError,
+    pub error: FirewallError,
     pub confined: BTreeSet<String>,
 }
 
@@ -42,7 +41,7 @@ impl MissingRules {
     pub fn failure(&self) -> Failure {
         Failure::new(
             FailureKind::Firewall,
-            format!("it must not run without its firewall rules: {}", self.why),
+            format!("it must not run without its firewall rules: {}", self.error),
         )
     }
 }
@@ -61,7 +60,7 @@ pub async fn before_start(containers: &Containers, service: &ServiceName) -> any
     report(containers, &firewall, &rules);
 
     if is_confined && let Some(why) = firewall.failure() {
-        bail!(MissingRules { why: why.clone(), confined: rules.confined }.failure());
+        bail!(MissingRules { error: why.clone(), confined: rules.confined }.failure());
     }
     Ok(())
 }
@@ -70,7 +69,7 @@ fn report(containers: &Containers, firewall: &Firewall, rules: &FirewallRules) {
     let problems = problems(containers, firewall);
     // A slow nft delays a start, but is no reason to take services and replicas away from here.
     let lasting = firewall.failure().filter(|why| **why != FirewallError::Timeout);
-    let missing = lasting.map(|why| MissingRules { why: why.clone(), confined: rules.confined.clone() });
+    let missing = lasting.map(|why| MissingRules { error: why.clone(), confined: rules.confined.clone() });
 
     containers.shared.record_firewall_status(problems, missing);
 }
@@ -167,7 +166,7 @@ fn warn_of_no_changes(error: &std::io::Error) {
 
 fn running_services(containers: &Containers) -> BTreeSet<ServiceName> {
     let observed = containers.shared.lock();
-    let running = observed.containers().iter().filter(|(_, seen)| seen.found.running);
+    let running = observed.containers().iter().filter(|(_, seen)| seen.status.running);
     running.map(|(name, _)| name.clone()).collect()
 }
 

@@ -31,24 +31,24 @@ use thermidor_host::disk_space::DiskSpace;
 use thermidor_ingress::LeavingAddress;
 use thermidor_model::failure::{Failure, FailureKind};
 use thermidor_model::reconcile::{Actual, Container, Device};
-use thermidor_model::telemetry::{ENGINE_RESTART_MAX_MS, Instance, MissingGuard, Readiness, ReplicaReport};
+use thermidor_model::telemetry::{
+    ENGINE_RESTART_TIMEOUT_MS, Instance, MissingGuard, Readiness, ReplicaReport,
+};
 use thermidor_model::tie_breaker::TieReport;
 use thermidor_model::{NodeId, Problem, ProblemCode, ServiceName, State, VolumeName};
 use thermidor_services::docker;
 use tokio::sync::{Notify, mpsc, watch};
 
 /// How long the engine may be away, for an upgrade for example, before services whose containers ended with it move.
-const ENGINE_RESTART_TIMEOUT: Duration = Duration::from_millis(ENGINE_RESTART_MAX_MS);
+const ENGINE_RESTART_TIMEOUT: Duration = Duration::from_millis(ENGINE_RESTART_TIMEOUT_MS);
 
 /// A service's container as last observed.
 #[derive(Debug, Clone)]
 pub struct ObservedContainer {
     /// What the engine reports.
-    #[deprecated = "found=>status"]
-    pub found: docker::ContainerStatus,
+    pub status: docker::ContainerStatus,
     /// Whether the container matches the present declaration.
-    #[deprecated = "current=>is_current"]
-    pub current: bool,
+    pub is_current: bool,
     /// Whether the container runs as it was declared before, because the new image is not here yet.
     pub awaits_image: bool,
 }
@@ -144,8 +144,7 @@ impl SharedObserved {
     /// Takes the service's start lock. It is held during a start, while a restore exchanges the service's files, and
     /// while a new container needs folders among them. An app's lock is taken before the locks of its shared folders,
     /// which are taken in the order of their names.
-    #[deprecated = "no_start=>lock_start"]
-    pub async fn no_start(&self, service: &ServiceName) -> tokio::sync::OwnedMutexGuard<u64> {
+    pub async fn lock_start(&self, service: &ServiceName) -> tokio::sync::OwnedMutexGuard<u64> {
         let starts = self.lock().services.edit(service).start_lock.clone();
         starts.lock_owned().await
     }
@@ -194,7 +193,7 @@ impl Observed {
 
     /// Whether the service's container ran when it was last seen.
     pub fn is_running(&self, service: &ServiceName) -> bool {
-        self.containers.get(service).is_some_and(|seen| seen.found.running)
+        self.containers.get(service).is_some_and(|seen| seen.status.running)
     }
 
     pub fn has_run_for(&self, service: &ServiceName, time: Duration) -> bool {
@@ -204,9 +203,9 @@ impl Observed {
     /// Returns the observed state in the form that `reconcile` takes.
     pub fn actual(&self, leases: BTreeMap<ServiceName, u64>, now: Instant) -> Actual {
         let container = |s: &ObservedContainer| Container {
-            running: s.found.running,
-            epoch: s.found.epoch,
-            current: s.current,
+            running: s.status.running,
+            epoch: s.status.epoch,
+            current: s.is_current,
         };
         let awaiting = self.containers.iter().filter(|(_, seen)| seen.awaits_image);
 
@@ -218,7 +217,7 @@ impl Observed {
             paused: self.services.select(|it| it.paused_lease.map(|lease| lease.epoch)),
             fenced: self.services.select(|it| it.fenced),
             lacks_guard: self.missing_guard.is_some(),
-            resting: self.services.names_where(|it| it.backoff_end(now).is_some()),
+            backing_off: self.services.names_where(|it| it.backoff_end(now).is_some()),
             ended_by_itself: self.services.names_where(|it| it.ended_by_itself),
             awaiting_image: awaiting.map(|(name, _)| name.clone()).collect(),
             stopped_for_backup: self.services.names_where(ServiceRecord::is_stopped_for_backup),
@@ -230,21 +229,21 @@ impl Observed {
 
     /// When the first backoff of a service or a part ends.
     pub fn next_retry(&self, now: Instant) -> Option<Instant> {
-        let of_part = self.apps.next_pause_ms().map(|ms| now + Duration::from_millis(ms));
+        let of_part = self.apps.next_retry_ms().map(|ms| now + Duration::from_millis(ms));
         self.services.select(|it| it.backoff_end(now)).into_values().chain(of_part).min()
     }
 
     /// The services that have a container here, sorted, if all of these are ready and only wait.
     pub fn standbys(&self, state: &State, node: NodeId) -> Option<Vec<ServiceName>> {
         let is_active = state.services.values().any(|service| service.active == Some(node));
-        let waits = |seen: &ObservedContainer| seen.current && !seen.awaits_image && !seen.found.running;
+        let waits = |seen: &ObservedContainer| seen.is_current && !seen.awaits_image && !seen.status.running;
         let all_wait = !is_active && self.engine_error.is_none() && self.containers.values().all(waits);
         all_wait.then(|| self.containers.keys().cloned().collect())
     }
 
     /// The address at which the ingress reaches a service that runs here.
     pub fn backend(&self, service: &ServiceName) -> Option<std::net::IpAddr> {
-        self.containers.get(service).filter(|s| s.found.running).and_then(|s| s.found.address)
+        self.containers.get(service).filter(|s| s.status.running).and_then(|s| s.status.address)
     }
 
     /// The folders of each app that runs, or may since the engine last listed it.
@@ -252,8 +251,8 @@ impl Observed {
         let running = self
             .containers
             .iter()
-            .filter(|(app, seen)| seen.found.running || self.services.of(app).start.may_run_unlisted());
-        running.map(|(app, seen)| (app, &seen.found.folders)).filter(|(_, folders)| !folders.is_empty())
+            .filter(|(app, seen)| seen.status.running || self.services.of(app).start.may_run_unlisted());
+        running.map(|(app, seen)| (app, &seen.status.folders)).filter(|(_, folders)| !folders.is_empty())
     }
 
     /// Whether a container may be using the volume of a service, an app or a shared folder.

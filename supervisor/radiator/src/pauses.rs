@@ -11,9 +11,8 @@ use tracing::info;
 impl Containers {
     /// Stores which leases are paused now. A new daemon calls it before it can grant any, so that it learns of a pause
     /// that its own absence has caused.
-    #[deprecated = "note_pauses=>record_pauses"]
-    pub fn note_pauses(&self) {
-        let resumed = self.shared.lock().note_leases(&self.page.all_held(0), boottime_ns(), Instant::now());
+    pub fn record_pauses(&self) {
+        let resumed = self.shared.lock().record_leases(&self.page.all_held(0), boottime_ns(), Instant::now());
         let Some(longest) = resumed.values().max() else { return };
 
         let node = self.node.clone();

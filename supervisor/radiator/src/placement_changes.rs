@@ -24,13 +24,13 @@ fn is_placed_alike(a: &State, b: &State) -> bool {
     // the containers, which follows every change.
     alike! {
         compared: next_event, services, volumes, address, members, restores, overrides, declared, version,
-            format, home, generation, generation_ms, outlived, timing, authority_pem, keys, next_node, tokens,
+            format, home, generation, generation_ms, newer_generation, timing, authority_pem, keys, next_node, tokens,
             retired_epochs, retired_versions, removed_images, spare_images, former_replicas, restores_begun, host_folders,
             part_versions, updates, unrestored, friends, parted, pairing, kit, kit_change, backup_folders, rewound,
             gateway_offer, volume_branches, backup_checks, completed_services, rescued_replicas, tie_round;
         left_out: applied_ms, problems, outbox, reviews, events, memory, notified, once, secrets, mail_accounts, mail, contexts, backups, energy, web_auto_update,
             backup_days, kept_backups, page, acme_account, mail_certificates, void_heads, time_zone, inherited_heating,
-            has_told_of_assistant, last_runs, repeated_jobs, lease_extension, tie_rounds_opened, site_records
+            has_warned_of_assistant, last_runs, repeated_jobs, lease_extension, tie_rounds_opened, site_records
     }
 }
 
@@ -63,7 +63,7 @@ mod tests {
             done(state, Command::Record { fact: Box::new(RadiatorEvent::RootCertificateCreated.into()) });
         }));
         assert!(ends_wait(|state| state.authority_pem.push('x')));
-        assert!(ends_wait(|state| state.services.get_mut(&mail()).unwrap().wish = Some(2)));
+        assert!(ends_wait(|state| state.services.get_mut(&mail()).unwrap().requested_move = Some(2)));
         assert!(ends_wait(|state| state.volumes.get_mut(&box_volume()).unwrap().epoch += 1));
         assert!(ends_wait(|state| state.address.epoch += 1));
         assert!(ends_wait(|state| state.members.clear()));

@@ -120,7 +120,7 @@ impl Reconciler {
 
     fn record_end(&mut self, StepEnd { service, has_succeeded }: StepEnd) {
         if let Some((Step::Start { .. }, _)) = self.begun.get(&service) {
-            self.starts.note_end(&service, has_succeeded, Instant::now());
+            self.starts.record_end(&service, has_succeeded, Instant::now());
         }
         if has_succeeded {
             self.busy.remove(&service);
@@ -146,7 +146,7 @@ impl Worker for Reconciler {
         // Until the engine was asked, what runs here would look stopped.
         self.containers.refresh().await;
         // Until a volume's process was asked it would look lost, and its service would be killed.
-        self.volumes.wait_until_asked().await;
+        self.volumes.wait_for_first_status().await;
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
@@ -161,7 +161,7 @@ impl Worker for Reconciler {
             shared.wake_guard_client();
         }
 
-        containers.note_pauses();
+        containers.record_pauses();
         containers.follow_apps();
         self.part_tests.begin_wanted(containers);
 

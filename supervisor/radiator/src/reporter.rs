@@ -189,7 +189,7 @@ fn build_report(node: NodeId, observed: &Observed, state: &State, climate: Measu
         probes: observed.probe_reports(at),
         missing_guard: observed.missing_guard().cloned(),
         shutdown_ms: observed.shutdown_ms(),
-        address_trouble: observed.address_error().map(str::to_owned),
+        address_error: observed.address_error().map(str::to_owned),
         blocked_ports: BTreeMap::new(),
         tie: None,
         heat: climate.heat,
@@ -202,7 +202,7 @@ fn tie_report(observed: &Observed, state: &State, gives_up: bool) -> Option<TieR
     let round = state.tie_round.as_ref().map(|round| round.number);
     let has_tie_breaker = observed.tie_report().is_some() || round.is_some();
     if has_tie_breaker && (observed.is_ending() || gives_up) {
-        return Some(TieReport { has_spent: round, ..TieReport::default() });
+        return Some(TieReport { spent_round: round, ..TieReport::default() });
     }
     observed.tie_report().cloned()
 }
@@ -211,7 +211,7 @@ fn tie_report(observed: &Observed, state: &State, gives_up: bool) -> Option<TieR
 fn unagreed_image(observed: &Observed, state: &State, service: &ServiceName) -> Option<String> {
     let declared = state.declared_service(service)?;
     let name = declared.image.as_deref().filter(|name| declared.build.is_none() && !name.contains('@'))?;
-    let id = &observed.container(service).filter(|container| container.current)?.found.image;
+    let id = &observed.container(service).filter(|container| container.is_current)?.status.image;
     (state.image_version(service, name).is_none() && !id.is_empty()).then(|| id.clone())
 }
 

@@ -321,7 +321,7 @@ mod tests {
     use crate::container_specs::ContainerSpecs;
     use crate::images::build_contexts::BuildContexts;
     use thermidor_model::testing::declare;
-    use thermidor_model::update::{Update, UpdateStage, UpdateWish};
+    use thermidor_model::update::{Update, UpdateOptions, UpdateStage};
     use thermidor_testing::small_home::SmallHome;
 
     fn declared() -> HomeSpec {
@@ -405,13 +405,13 @@ mod tests {
 
         let going_back = Update {
             number: 1,
-            wish: UpdateWish { changes: BTreeMap::new(), wait_s: 1, timeout_s: 1 },
+            options: UpdateOptions { changes: BTreeMap::new(), wait_s: 1, timeout_s: 1 },
             stage: UpdateStage::Swapping,
             since_ms: 0,
             snapshot: None,
             keeps_data: false,
             undo: Default::default(),
-            why: Default::default(),
+            causes: Default::default(),
             applied: None,
         };
         state.updates.insert(wiki.clone(), going_back);

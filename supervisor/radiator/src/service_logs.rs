@@ -55,8 +55,7 @@ pub struct LogShare {
 }
 
 impl ReadLog {
-    #[deprecated = "answer=>handle"]
-    pub async fn answer(self, engine: &Engine) -> Result<LogShare, EngineError> {
+    pub async fn handle(self, engine: &Engine) -> Result<LogShare, EngineError> {
         // Lines that are written during this read are left to the next read. That one continues after the last line
         // returned here, and would miss what another part has written before that line.
         let read_at_ns = now_ns();
@@ -140,8 +139,7 @@ pub async fn of_active(node: &Node, service: ServiceName) -> Result<Vec<StampedL
 
 /// Lines in the order of their times, and what is missing among them.
 #[derive(Debug, Default)]
-#[deprecated = "LogPiece=>LogChunk"]
-pub struct LogPiece {
+pub struct LogChunk {
     pub lines: Vec<StampedLine>,
     pub gaps: Vec<LogGap>,
 }
@@ -168,7 +166,7 @@ impl LogReader {
         part: Option<PartName>,
         tail: usize,
         (since_ms, until_ms): (Option<u64>, Option<u64>),
-    ) -> Result<(Self, LogPiece), CommandError> {
+    ) -> Result<(Self, LogChunk), CommandError> {
         let state = node.state().borrow();
         ensure_declared(&state, &service, part.as_ref())?;
 
@@ -201,7 +199,7 @@ impl LogReader {
 
     /// Returns the lines since the last read. Only the active radiator writes, but after a move the previous one has
     /// the service's last lines, so all radiators are queried once.
-    pub async fn next(&mut self) -> LogPiece {
+    pub async fn next(&mut self) -> LogChunk {
         let state = self.node.state().borrow();
         let present = placement(&state, &self.service);
 
@@ -229,11 +227,11 @@ impl LogReader {
         }
     }
 
-    async fn read(&mut self, radiators: &[NodeId], tail: Option<usize>) -> LogPiece {
+    async fn read(&mut self, radiators: &[NodeId], tail: Option<usize>) -> LogChunk {
         let requested_at_ns = now_ns();
         let responses = join_all(radiators.iter().map(|member| self.share_of(*member, tail))).await;
 
-        let mut chunk = LogPiece::default();
+        let mut chunk = LogChunk::default();
         for (&member, response) in radiators.iter().zip(responses) {
             match response {
                 Ok(share) => self.add_share(member, share, &mut chunk),
@@ -253,7 +251,7 @@ impl LogReader {
     }
 
     /// Adds a radiator's lines and gaps to `chunk`, and records how far its log has been read.
-    fn add_share(&mut self, member: NodeId, share: LogShare, chunk: &mut LogPiece) {
+    fn add_share(&mut self, member: NodeId, share: LogShare, chunk: &mut LogChunk) {
         let LogShare { history, read_at_ns } = share;
         let until_ns = self.read_until_ns.entry(member).or_insert(read_at_ns);
         if let Some(last) = history.lines.last() {

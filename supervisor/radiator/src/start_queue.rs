@@ -62,8 +62,7 @@ impl StartQueue {
     }
 
     /// Records the end of a service's start.
-    #[deprecated = "note_end=>record_end"]
-    pub fn note_end(&mut self, service: &ServiceName, has_succeeded: bool, now: Instant) {
+    pub fn record_end(&mut self, service: &ServiceName, has_succeeded: bool, now: Instant) {
         let began = self.counted.remove(service);
         if !has_succeeded {
             self.failed.insert(service.clone(), now);

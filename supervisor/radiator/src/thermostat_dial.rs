@@ -24,8 +24,7 @@ pub struct Measured {
     pub memory_free_bytes: u64,
     pub cores: u32,
     /// What could not be measured.
-    #[deprecated = "trouble=>problem"]
-    pub trouble: Option<Diagnosis>,
+    pub problem: Option<Diagnosis>,
 }
 
 /// How long a report waits for the first step with a sensor. That step waits half as long for a reading.

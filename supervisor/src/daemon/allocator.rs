@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 use thermidor_host::threads::blocking;
-use thermidor_volume::memory::release;
+use thermidor_volume::memory::release_free_memory;
 use thermidor_worker::Worker;
 
 const TRIM_INTERVAL: Duration = Duration::from_secs(30);
@@ -48,7 +48,7 @@ impl Worker for MemoryTrimmer {
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
-        blocking(release).await;
+        blocking(release_free_memory).await;
         Ok(())
     }
 }
@@ -92,7 +92,7 @@ mod tests {
         let before = resident_mib();
         for mib in [40, 120] {
             let _in_use = std::thread::spawn(move || read_backup(mib)).join().unwrap();
-            release();
+            release_free_memory();
             let kept = resident_mib().saturating_sub(before);
             println!("{kept} MiB of {mib} are kept");
             assert!(kept <= 6);

@@ -17,7 +17,7 @@ use thermidor_model::Backoff;
 use thermidor_radiator::apps::app_files;
 use thermidor_radiator::command_support::{ApiConnection, send_reply};
 use thermidor_radiator::images::image_versions;
-use thermidor_radiator::service_logs::{LogPiece, LogReader};
+use thermidor_radiator::service_logs::{LogChunk, LogReader};
 use thermidor_radiator::{command_support, user_commands};
 use thermidor_raft::Node;
 use thermidor_worker::{Stopped, Worker};
@@ -134,7 +134,7 @@ pub fn for_page(context: &Context) -> PageParts {
 async fn respond(context: Context, mut connection: ApiConnection, request: Request) -> anyhow::Result<()> {
     match request {
         request if !context.node.has_begun() => {
-            let response = trial::answer(&context.node, request).await;
+            let response = trial::handle(&context.node, request).await;
             send_reply(&mut connection, response.map_or_else(Reply::Refused, Reply::Ok)).await
         }
         Request::Logs { service, part, follow, tail, since_ms, until_ms, timestamps, .. } => {
@@ -170,12 +170,12 @@ async fn respond_once(
     connection: &mut ApiConnection,
     request: Request,
 ) -> anyhow::Result<()> {
-    let mut handling = std::pin::pin!(commands::answer(context, request));
+    let mut handling = std::pin::pin!(commands::handle(context, request));
     let response = match timeout(WAITING_NOTICE_DELAY, &mut handling).await {
         Ok(response) => response,
         Err(_late) => {
             let notified = match command_support::missing_voters(&context.node) {
-                Some(missing) => send_reply(connection, Reply::Line(missing.awaited())).await,
+                Some(missing) => send_reply(connection, Reply::Line(missing.waiting_text())).await,
                 None => Ok(()),
             };
 
@@ -192,7 +192,7 @@ async fn respond_once(
 async fn send_logs(
     connection: &mut ApiConnection,
     mut reader: LogReader,
-    mut chunk: LogPiece,
+    mut chunk: LogChunk,
     follow: bool,
     timestamps: bool,
 ) -> anyhow::Result<()> {

@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::tick;
 use thermidor_model::auto_update::{
-    AutoUpdateChange, Packages, PreparedImage, REBUILD_EVERY_MS, changed_packages, installed_packages,
+    AutoUpdateChange, Packages, PreparedImage, REBUILD_INTERVAL_MS, changed_packages, installed_packages,
 };
 use thermidor_model::state::Phase;
-use thermidor_model::update::{UpdateOrder, UpdateWish, VersionChange, WHOLE_SERVICE};
+use thermidor_model::update::{UpdateOptions, UpdateOrder, VersionChange, WHOLE_SERVICE};
 use thermidor_model::{Command, NodeId, ServiceName, State};
 use thermidor_radiator::command_support::propose_command;
 use thermidor_radiator::containers::Containers;
@@ -196,7 +196,7 @@ async fn has_recent_packages(containers: &Containers, image: &ImageSource) -> an
         return Ok(true);
     }
     let installed_ms = containers.engine.packages_installed_ms(&image.reference()).await?;
-    Ok(installed_ms.is_some_and(|at_ms| unix_ms().abs_diff(at_ms) < REBUILD_EVERY_MS))
+    Ok(installed_ms.is_some_and(|at_ms| unix_ms().abs_diff(at_ms) < REBUILD_INTERVAL_MS))
 }
 
 /// Lists the packages in the running container. Radiators may have built their first images on different days.
@@ -212,8 +212,7 @@ async fn running_packages(
 }
 
 /// Lists the installed packages for a radiator that is about to build.
-#[deprecated = "answer=>list_packages"]
-pub async fn answer(
+pub async fn list_packages(
     containers: &Containers,
     ListPackages(service): ListPackages,
 ) -> anyhow::Result<RawBytes> {
@@ -259,7 +258,7 @@ async fn install_prepared(
     let VersionChange { image: name, old, .. } = &prepared.change;
     let is_outdated =
         *name != image.name() || state.agreed_version(service, WHOLE_SERVICE, name) != old.as_deref();
-    if is_outdated || state.updates.get(service).is_some_and(|update| prepared.is_of(update)) {
+    if is_outdated || state.updates.get(service).is_some_and(|update| prepared.is_installed_by(update)) {
         return propose_change(containers, service, AutoUpdateChange::Close).await;
     }
 
@@ -277,7 +276,8 @@ async fn install_prepared(
     }
 
     let changes = [(WHOLE_SERVICE.to_owned(), prepared.change.clone())].into();
-    let order = UpdateOrder::Begin { wish: UpdateWish { changes, wait_s, timeout_s: HEALTH_TIMEOUT_S } };
+    let order =
+        UpdateOrder::Begin { options: UpdateOptions { changes, wait_s, timeout_s: HEALTH_TIMEOUT_S } };
     propose_command(&containers.node, Command::Update { service: service.clone(), order }).await?;
     Ok(())
 }

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
-use thermidor_api::{Ask, CommandError, request};
+use thermidor_api::{CommandError, TypedRequest, request};
 use thermidor_app_data::context_files;
 use thermidor_app_data::context_files::ContextFiles;
 use thermidor_host::paths::Paths;
@@ -57,7 +57,7 @@ impl TestMember {
             listen,
             advertise: None,
             handlers: member_calls::handlers(&here),
-            snapshot_every: None,
+            snapshot_interval: None,
         };
         let node = Node::start(start).await.unwrap();
 
@@ -99,7 +99,7 @@ impl TestMember {
             contexts: BTreeMap::from([(hash_of(packed), packed.to_vec().into())]),
             sources: None,
         };
-        commands::answer(&self.parts, request.into_table()).await.map(drop)
+        commands::handle(&self.parts, request.into_table()).await.map(drop)
     }
 }
 

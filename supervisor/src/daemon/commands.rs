@@ -9,7 +9,7 @@ use std::time::Duration;
 use thermidor_api::leader_view::LeaderView;
 use thermidor_api::peers::PeerReport;
 use thermidor_api::status::{Explanation, VERSION};
-use thermidor_api::{CommandError, Done, EncodedAnswer, Request, RestoreRequest, refusal, status};
+use thermidor_api::{CommandError, Done, EncodedResponse, Request, RestoreRequest, refusal, status};
 use thermidor_backups::{backups, restores};
 use thermidor_friends::{friends, recovery_kit};
 use thermidor_heat::mode::{set_heat, set_mode, turn_on};
@@ -40,8 +40,7 @@ const FIRST_STATE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Handles any request that has a single response. If it fails because the home refuses this machine or has no
 /// majority, the error says so.
-#[deprecated = "answer=>handle"]
-pub async fn answer(context: &Context, request: Request) -> Result<EncodedAnswer, CommandError> {
+pub async fn handle(context: &Context, request: Request) -> Result<EncodedResponse, CommandError> {
     let node = &context.node;
     let needs_others = command_support::needs_others(&request);
     let error = match execute(context, request).await {
@@ -50,12 +49,12 @@ pub async fn answer(context: &Context, request: Request) -> Result<EncodedAnswer
     };
 
     if let Some(reason) = node.refusal()
-        && context.leader.ask_view().await.is_none()
+        && context.leader.query_view().await.is_none()
     {
         return Err(CommandError { exit: error.exit, ..refusal::error(&reason.to_string()) });
     }
 
-    let lacks_quorum = error.is_no_quorum() || (needs_others && context.leader.ask_view().await.is_none());
+    let lacks_quorum = error.is_no_quorum() || (needs_others && context.leader.query_view().await.is_none());
     if lacks_quorum && let Some(missing) = command_support::missing_voters(node) {
         return Err(missing.error());
     }
@@ -73,7 +72,7 @@ async fn wait_for_first_state(node: &Node) {
     }
 }
 
-async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, CommandError> {
+async fn execute(context: &Context, request: Request) -> Result<EncodedResponse, CommandError> {
     let Context { node, leader, paths, .. } = context;
     // These requests don't wait, because they show what is wrong when the state does not arrive.
     if !matches!(
@@ -88,7 +87,7 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
     match request {
         Request::Status(reply) => {
             let mut home =
-                super::home_watch::status(&context.watch, &state, leader.ask_view().await.as_ref());
+                super::home_watch::status(&context.watch, &state, leader.query_view().await.as_ref());
             context.restores.add_progress(&state, &mut home.restores).await;
             reply.with(home)
         }
@@ -104,7 +103,7 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         Request::Disks { radiator, reply } => reply.with(usage::survey_of(node, &state, radiator).await?),
         Request::Jobs(reply) => reply.with(thermidor_work::access::of_home(node, &state)?),
         Request::History { radiator, from_ms, until_ms, reply } => {
-            reply.with(history::piece(node, &state, radiator, from_ms..until_ms).await?)
+            reply.with(history::read_chunk(node, &state, radiator, from_ms..until_ms).await?)
         }
         Request::Energy { month, reply } => reply.with(energy::report(node, &state, month).await),
         Request::State(reply) => reply.with(context.containers.specs.sealed.opened_state(&state)),
@@ -112,7 +111,7 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
         Request::Export { service, reply } => {
             // A stop of a moment ago may not be known here yet.
             let current = command_support::current_state(node).await.ok();
-            reply.with(context.containers.specs.answer_export(current.as_deref(), &state, &service).await?)
+            reply.with(context.containers.specs.handle_export(current.as_deref(), &state, &service).await?)
         }
         Request::Secrets(reply) => reply.with(state.secret_names().map(ToString::to_string).collect()),
         Request::WebAuthority(reply) => reply.with(web_config::root_pem(node, &state)?),
@@ -139,7 +138,7 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             }
             ensure_data_stays(leader, &state, &radiator, member).await?;
             leader.request_removal(member).await?;
-            reply.with(Done::left())
+            reply.with(Done::member_removed())
         }
         Request::LeaveStolen { radiator, reply } => {
             reply.with(leave_stolen(leader, node, &state, &radiator).await?)
@@ -180,7 +179,7 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             reply.with(backups::start_change(node, &state, request).await?)
         }
         Request::CheckVolume { volume, on, accept_loss, reply } => {
-            let view = leader.ask_view().await;
+            let view = leader.query_view().await;
             let view = view.as_ref();
             let on = on.as_ref();
             match failed_volume::begin(node, &state, view, &volume, on, accept_loss).await? {
@@ -189,10 +188,10 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             }
         }
         Request::ImageCheck { volume, node: holder, reply } => {
-            reply.with(failed_volume::ask_holder(node, &state, &volume, holder, None).await?)
+            reply.with(failed_volume::query_holder(node, &state, &volume, holder, None).await?)
         }
         Request::RepairVolume { volume, begin, reply } => {
-            reply.with(repair::ask_active(node, &state, &volume, begin).await?)
+            reply.with(repair::query_active(node, &state, &volume, begin).await?)
         }
         Request::Promote { volume, radiator, reply } => {
             reply.with(promote_replica(node, leader, &state, volume, &radiator).await?)
@@ -206,7 +205,7 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             let sealed = specs.sealed.seal(&state, &mut text, &mut spec, sources.as_deref(), &removed)?;
             context.build_contexts.distribute(&state, &spec, contexts).await?;
 
-            let view = leader.ask_view().await;
+            let view = leader.query_view().await;
             let not_grown = view.map(|leader| leader.undersized_volumes(&state)).unwrap_or_default();
             let declare = Command::Declare { revision_was, text, spec, keep_overrides, not_grown, sealed };
             let done = propose(declare).await?;
@@ -217,8 +216,8 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             }
             reply.with(done)
         }
-        Request::Mail { service, ask } => thermidor_mail::answer(&context.mail(), service, ask).await,
-        Request::Update { ask } => context.updates.answer(&state, ask).await,
+        Request::Mail { service, ask } => thermidor_mail::handle_request(&context.mail(), service, ask).await,
+        Request::Update { ask } => context.updates.handle(&state, ask).await,
         Request::Upgrade { radiator, step } => upgrade::forward(node, radiator, step).await,
         Request::PageInvite { person, role, ttl_s, reply } => {
             reply.with(context.logins.invite(person, role, ttl_s).await?)
@@ -255,13 +254,15 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedAnswer, C
             reply.with_warnings(dial(node, radiator, celsius).await?)
         }
         Request::Boost { radiator, until_ms, reply } => {
-            let view = leader.ask_view().await;
+            let view = leader.query_view().await;
             let temperature_c =
                 view.zip(state.node(&radiator)).and_then(|(view, id)| view.reports.get(&id)?.temperature_c);
             reply.with_warnings(boost(node, radiator, temperature_c, until_ms).await?)
         }
         Request::SetHeat { radiator, on, reply } => reply.with(set_heat(node, radiator, on).await?),
-        Request::TestSensors { radiator, reply } => reply.with(trial::ask(node, &state, radiator).await?),
+        Request::TestSensors { radiator, reply } => {
+            reply.with(trial::query_sensors(node, &state, radiator).await?)
+        }
         Request::TryNtfy { url, token, reply } => reply.with(
             thermidor_radiator::notify::notifier::try_ntfy(node, &state, &url, token.as_deref()).await?,
         ),
@@ -334,7 +335,7 @@ async fn promote_replica(
     volume: VolumeName,
     radiator: &RadiatorName,
 ) -> Result<Done, CommandError> {
-    let mut command = promote(state, volume, radiator, leader.ask_view().await.as_ref())?;
+    let mut command = promote(state, volume, radiator, leader.query_view().await.as_ref())?;
     if let Command::Promote { volume, node: holder, positions, .. } = &mut command {
         *positions = restores::positions_for_promotion(node, state, volume, *holder).await?;
         leader.prepare_promotion(volume, *holder).await?;
@@ -395,10 +396,10 @@ async fn ensure_data_stays(
     node: NodeId,
 ) -> Result<(), CommandError> {
     // Without a leader, nobody can leave.
-    let Some(view) = leader.ask_view().await else { return Ok(()) };
+    let Some(view) = leader.query_view().await else { return Ok(()) };
 
     let is_reachable = |id| view.silence_ms(id) <= HOLDER_SILENT_MAX_MS;
-    match state.last_answering(node, is_reachable).first() {
+    match state.volumes_reachable_only_on(node, is_reachable).first() {
         None => Ok(()),
         Some((volume, others)) => {
             let others = others.join(" and ");
@@ -419,7 +420,7 @@ async fn explain(
     state: &State,
     service: ServiceName,
 ) -> Result<Explanation, CommandError> {
-    let Some(view) = leader.ask_view().await else {
+    let Some(view) = leader.query_view().await else {
         return Err(CommandError::no_quorum("no leader answers: a majority of the voters must be reachable"));
     };
 
@@ -440,7 +441,7 @@ async fn explain(
 
 /// Returns the later generation that makes this home stand down.
 fn later_generation(state: &State) -> Result<u64, CommandError> {
-    state.outlived.as_ref().map(|known| known.generation).ok_or_else(|| {
+    state.newer_generation.as_ref().map(|known| known.generation).ok_or_else(|| {
         CommandError::new(
             "this home does not know of a recovered copy of itself, so there is nothing to resume",
         )

@@ -39,7 +39,7 @@ const HOOKS: ServiceHooks = ServiceHooks {
         Box::pin(restores::start_covered(paths, shared, state, service, start))
     },
     before_stop: |containers, service, spec, pid| {
-        Box::pin(yacy_stop::ask_first(containers, service, spec, pid))
+        Box::pin(yacy_stop::request_shutdown(containers, service, spec, pid))
     },
     before_detach: |paths, volume| Box::pin(restores::uncover_volume(paths, volume)),
 };

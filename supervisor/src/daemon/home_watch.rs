@@ -90,7 +90,7 @@ pub fn status(parts: &HomeWatch, state: &State, view: Option<&LeaderView>) -> Ho
 
     let here = || ProblemSubject::Radiator { name: state.name_of(node.id()) };
     let own = |code, text: Option<String>| text.map(|text| Problem::new(code, text).about(here()));
-    home.add_problems(own(ProblemCode::AddressMissing, node.address_missing()));
+    home.add_problems(own(ProblemCode::AddressMissing, node.missing_address_warning()));
     home.add_problems(node.rolled_back_disk_warning().map(|problem| problem.about(here())));
 
     if let Some(spec) = state.spec() {
@@ -193,7 +193,7 @@ impl HomeMonitor {
         if verdict.level != Level::Down && self.next_heartbeat <= Instant::now() {
             // The next heartbeat is due a little early, so that it is not a tick late.
             self.next_heartbeat = Instant::now() + HEARTBEAT_INTERVAL - CHECK_INTERVAL / 2;
-            if let Err(error) = notifier::beat(&self.parts.sealed, &state).await {
+            if let Err(error) = notifier::send_heartbeat(&self.parts.sealed, &state).await {
                 warn!("can't send the heartbeat: {error:#}");
             }
         }
@@ -227,7 +227,7 @@ impl Worker for HomeMonitor {
             return Ok(());
         }
 
-        let Some(view) = leader.ask_view().await else {
+        let Some(view) = leader.query_view().await else {
             let period =
                 self.leaderless.get_or_insert_with(|| LeaderlessPeriod::begin_or_resume(&mut self.past));
             *self.parts.leaderless.lock() = Some(period.since);

@@ -51,14 +51,14 @@ pub async fn run(options: RunOptions) -> anyhow::Result<()> {
         listen: options.listen,
         advertise: options.advertise,
         handlers: member_calls::handlers(&here),
-        snapshot_every: None,
+        snapshot_interval: None,
     })
     .await?;
     let is_on_trial = !node.has_begun();
     info!(node = node.id(), address = %node.address(), "this radiator is up");
 
     let context = Context::new(options, node.clone())?;
-    context.containers.note_pauses();
+    context.containers.record_pauses();
     here.get_or_init(|| Arc::new(context.clone()));
     time_zone::take_over(&node.state().borrow(), &context.paths);
     let listener = api_server::listen(&context.paths).context("opening the command socket")?;
@@ -144,7 +144,7 @@ async fn wait_for_forced_end(node: &Node, paths: &Paths) -> String {
         let now = *member_status.borrow_and_update();
         if let Some(reason) = now.refusal() {
             warn!(?now, "this member no longer belongs to its home");
-            refusal::note(paths, &reason.to_string());
+            refusal::record(paths, &reason.to_string());
             return format!(
                 "the home refuses this machine: {reason}. `thermidor status` shows how it can join again"
             );

@@ -29,7 +29,7 @@ pub(super) async fn try_address(
     let address = SocketAddr::new(ip, port.unwrap_or(state.members[&wanted].address.port()));
     let is_recorded = state.members.iter().any(|(id, other)| *id != wanted && other.address == address);
     // The leader is only asked if necessary, because without a majority that takes a while.
-    let view = if is_recorded { leader.ask_view().await } else { None };
+    let view = if is_recorded { leader.query_view().await } else { None };
     if let Some(whose) = owner(&state, view.as_ref(), wanted, address, node.address().port()) {
         return Err(CommandError::new(format!("{ip} is {whose}, not that of {radiator}"))
             .with_hint(format!("`hostname -I` on {radiator} shows its addresses")));

@@ -4,10 +4,10 @@ use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::status::{RemovedStolenRadiator, VERSION, members_without_keys};
 use thermidor_host::ticks::within;
-use thermidor_model::mail::certificates::ACME_SECRETS;
-use thermidor_model::mail::dkim::DKIM_SECRETS;
-use thermidor_model::mail::own_certificate::OWN_SECRETS;
-use thermidor_model::site_dns::SITE_SECRETS;
+use thermidor_model::mail::certificates::ACME_SECRET_PREFIX;
+use thermidor_model::mail::dkim::DKIM_SECRET_PREFIX;
+use thermidor_model::mail::own_certificate::OWN_SECRET_PREFIX;
+use thermidor_model::site_dns::SITE_SECRET_PREFIX;
 use thermidor_model::state::Role;
 use thermidor_model::{Command, NodeId, Outcome, Proposal, RadiatorName, State};
 use thermidor_radiator::command_support::{COMMAND_TIMEOUT, member};
@@ -42,7 +42,9 @@ pub(super) async fn leave_stolen(
 
     // The report lists what the thief can read and the home does not replace by itself.
     let is_replaced_by_home = |name: &str| {
-        [DKIM_SECRETS, ACME_SECRETS, OWN_SECRETS, SITE_SECRETS].iter().any(|prefix| name.starts_with(prefix))
+        [DKIM_SECRET_PREFIX, ACME_SECRET_PREFIX, OWN_SECRET_PREFIX, SITE_SECRET_PREFIX]
+            .iter()
+            .any(|prefix| name.starts_with(prefix))
     };
     let secrets = state.secret_names().filter(|name| !is_replaced_by_home(name)).cloned().collect();
     let services = state.spec().into_iter().flat_map(|spec| &spec.services);

@@ -102,7 +102,7 @@ async fn keep_forwards(
     }
 
     let outcome = keeper.keep(wanted, Instant::now()).await;
-    (problem(to, wanted, outcome), Some(keeper.pause(Instant::now())))
+    (problem(to, wanted, outcome), Some(keeper.next_delay(Instant::now())))
 }
 
 /// Removes the forwards to a former floating address. That works only while this machine still has the address.

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 use thermidor_heat::thermostat::ThermostatStop;
 use thermidor_host::slowness::{stretched, stretched_less};
 use thermidor_host::ticks::within;
-use thermidor_machine::guard::LAST_WAIT;
+use thermidor_machine::guard::PAUSE_GRACE_PERIOD;
 use thermidor_machine::systemd;
 use thermidor_planner::placement::awaited_at_shutdown;
 use thermidor_radiator::leader::Leader;
@@ -67,7 +67,7 @@ pub async fn hand_over(node: &Node, leader: &Leader, shared: &SharedObserved, th
 async fn wait_for_pauses(shared: &SharedObserved) {
     let began = Instant::now();
     while shared.lock().has_paused_lease() {
-        if began.elapsed() > stretched_less(2 * LAST_WAIT) {
+        if began.elapsed() > stretched_less(2 * PAUSE_GRACE_PERIOD) {
             return warn!("the shutdown no longer waits for the paused services");
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -82,7 +82,7 @@ async fn wait_for_handover(node: &Node, leader: &Leader, shared: &SharedObserved
     let mut last_awaited = String::new();
     while began.elapsed() < timeout {
         tokio::time::sleep(stretched(POLL_INTERVAL)).await;
-        let Some(observed) = leader.ask_observed().await.filter(|it| it.shutdown_ms(node.id()).is_some())
+        let Some(observed) = leader.query_observed().await.filter(|it| it.shutdown_ms(node.id()).is_some())
         else {
             if last_response.elapsed() > stretched(LEADER_TIMEOUT) {
                 return warn!("nothing more is handed over: the home has no leader");

@@ -92,7 +92,7 @@ impl Friend {
 
     /// The status of the vault's space for maison.
     pub async fn status(&self) -> FriendStatus {
-        let status = Status::ask(&self.dir.path().join("run"), PATIENCE).await.unwrap();
+        let status = Status::fetch(&self.dir.path().join("run"), PATIENCE).await.unwrap();
         status.friends[&HomeName::new("maison").unwrap()].clone()
     }
 }

@@ -48,7 +48,7 @@ impl SmallHome {
             listen,
             advertise: None,
             handlers,
-            snapshot_every: None,
+            snapshot_interval: None,
         };
         Self { node: Node::start(start).await.unwrap(), paths, dir }
     }

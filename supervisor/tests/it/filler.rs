@@ -179,7 +179,7 @@ async fn plain_load_that_does_not_start_is_no_power_that_the_computer_could_give
     fs::remove_file(heater.dir.path().join("thermidor")).unwrap();
     assert_eq!(heater.round(&[FillerSpec::Load], false).await.reachable_w, 250.0);
     let filling = heater.round(&[FillerSpec::Load], false).await;
-    assert_eq!((filling.reachable_w, filling.troubles.len()), (0.0, 1));
+    assert_eq!((filling.reachable_w, filling.errors.len()), (0.0, 1));
 }
 
 #[tokio::test]
@@ -187,5 +187,5 @@ async fn boinc_without_its_secrets_is_no_power_that_the_computer_could_give() {
     let boinc = FillerSpec::Boinc { project: SecretName("url".into()), key: SecretName("key".into()) };
     let filling = Heater::new().round(&[boinc], false).await;
     assert_eq!(filling.reachable_w, 0.0);
-    assert_eq!(filling.troubles, ["can't start BOINC: no such secret"]);
+    assert_eq!(filling.errors, ["can't start BOINC: no such secret"]);
 }

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::sleep;
 use std::time::Duration;
 use thermidor_api::friends::{FriendInvitation, FriendLine, FriendList, InvitationLine};
-use thermidor_api::{EncodedAnswer, Reply, Request};
+use thermidor_api::{EncodedResponse, Reply, Request};
 
 const UNTIL_MS: u64 = u64::MAX;
 
@@ -23,7 +23,7 @@ struct Home {
 }
 
 impl Home {
-    fn answer(&mut self, request: Request) -> EncodedAnswer {
+    fn answer(&mut self, request: Request) -> EncodedResponse {
         let told = match request {
             Request::InviteFriend { reply, .. } => reply.with(FriendInvitation {
                 id: 7,
@@ -40,8 +40,8 @@ impl Home {
                     refusal: None,
                     hint: None,
                 }),
-                vault_trouble: None,
-                left: vec![],
+                vault_error: None,
+                removed: vec![],
             }),
             other => panic!("nobody should ask for {other:?}"),
         };

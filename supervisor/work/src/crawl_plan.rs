@@ -114,7 +114,7 @@ impl Crawl {
     fn is_due(&self, site: &CrawledSite, now: UnixMs) -> bool {
         let retry_delay_ms =
             if self.failure.is_some() { FAILED_RETRY_DELAY_MS } else { EMPTY_RETRY_DELAY_MS };
-        let every_ms = if self.is_empty() { retry_delay_ms.min(site.every_ms) } else { site.every_ms };
+        let every_ms = if self.is_empty() { retry_delay_ms.min(site.interval_ms) } else { site.interval_ms };
         let is_old = self.depth != site.depth || self.started_ms.abs_diff(now) >= every_ms;
         !self.is_valid() || (is_old && !self.is_running())
     }
@@ -314,7 +314,7 @@ mod tests {
     const WEEK_MS: u64 = 7 * 86_400_000;
 
     fn site(url: &str) -> CrawledSite {
-        CrawledSite { url: url.into(), depth: 3, every_ms: WEEK_MS }
+        CrawledSite { url: url.into(), depth: 3, interval_ms: WEEK_MS }
     }
 
     fn sites() -> [CrawledSite; 2] {

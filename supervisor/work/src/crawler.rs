@@ -126,7 +126,7 @@ fn running<'a>(parts: &WorkParts, state: &'a State) -> Vec<RunningYacy<'a>> {
         let Some(RecipeSpec::Yacy(settings)) = &spec.recipe else { return None };
         let record = found.service(name);
         record.probe().filter(|health| health.healthy() == Some(true) && !record.is_held())?;
-        let pid = found.container(name)?.found.pid?;
+        let pid = found.container(name)?.status.pid?;
         let address = (found.backend(name)?, yacy::http_port(spec)).into();
         let may_crawl = spec.heat == HeatClass::Steady || *crawls.get(name)?;
         Some(RunningYacy { name, settings, pid, address, may_crawl })

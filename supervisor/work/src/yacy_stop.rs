@@ -24,8 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Asks YaCy to shut down, and waits for its end. Returns what is left of the grace period, or `None` if the service is
 /// no YaCy or has not taken the request.
-#[deprecated = "ask_first=>request_shutdown"]
-pub async fn ask_first(
+pub async fn request_shutdown(
     containers: &Containers,
     service: &ServiceName,
     spec: &ServiceSpec,

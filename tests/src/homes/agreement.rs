@@ -88,7 +88,7 @@ impl GreetedClient<'_> {
         };
         let is_served = self.home.lab.as_client(greeted)?.is_ok();
         let paths = self.home.lab.radiator(self.home.current_radiator())?.paths()?;
-        let home: HomeStatus = client::ask(&paths, request::Status)?;
+        let home: HomeStatus = client::call(&paths, request::Status)?;
         let line = home.services.iter().find(|line| line.name == self.service).context("the service")?;
         Ok(Sight {
             is_served,

@@ -15,7 +15,7 @@ use thermidor_lab::command::until;
 use thermidor_lab::home::{Home, Status};
 use thermidor_lab::images::Image;
 use thermidor_lab::{Lab, Options};
-use thermidor_model::update::{UpdateWish, VersionChange, WHOLE_SERVICE};
+use thermidor_model::update::{UpdateOptions, VersionChange, WHOLE_SERVICE};
 use thermidor_model::{ProblemCode, ServiceName};
 use thermidor_services::docker::ImageSource;
 use thermidor_services::recipe::mail::mail_image;
@@ -93,7 +93,7 @@ pub fn upgrade_without_mirror(test: &str, old: &Path, images: &[Image], units: &
 fn wait_until_both_are_ready(home: &Home) -> Result<String> {
     let paths = home.lab.radiator(home.current_radiator())?.paths()?;
     let are_ready = || {
-        let status = client::ask(&paths, request::Status);
+        let status = client::call(&paths, request::Status);
         status.is_ok_and(|status| status.services.iter().any(|mail| mail.ready.len() == PLACES.len()))
     };
     let status = home.wait(240, "mail to run, and to be ready on its standby", |s| {
@@ -144,7 +144,7 @@ fn wait_until_both_have(home: &Home, image: &str) -> Result<()> {
 fn wait_until_healthy(home: &Home, is_warned: bool) -> Result<()> {
     let paths = home.lab.radiator(home.current_radiator())?.paths()?;
     wait_until(home, &format!("mail to pass its probe (with a warning: {is_warned})"), || {
-        let Ok(status) = client::ask(&paths, request::Status) else { return false };
+        let Ok(status) = client::call(&paths, request::Status) else { return false };
         let mut problems = status.radiators.iter().flat_map(|radiator| &radiator.problems);
         let mut probes = status.services.iter().filter_map(|mail| mail.probe.as_ref());
         problems.any(|problem| problem.code == ProblemCode::ImageFailed) == is_warned
@@ -198,12 +198,13 @@ fn an_update_brings_a_sound_image(home: &Home, first: &str, image: &str) -> Resu
     let rebuilt = format!("{image}-7");
     first.run("docker", &["tag", &mail_image().reference(), &rebuilt])?;
     let change = VersionChange { image: image.to_owned(), old: None, new: "7".into() };
-    let wish = UpdateWish { changes: [(WHOLE_SERVICE.to_owned(), change)].into(), wait_s: 1, timeout_s: 300 };
+    let wish =
+        UpdateOptions { changes: [(WHOLE_SERVICE.to_owned(), change)].into(), wait_s: 1, timeout_s: 300 };
     let paths = first.paths()?;
     let service = ServiceName::new("mail")?;
-    client::ask(&paths, request::Update(Begin { service: service.clone(), wish }))?;
+    client::call(&paths, request::Update(Begin { service: service.clone(), wish }))?;
     wait_until(home, "the update to be over", || {
-        client::ask(&paths, request::State).is_ok_and(|state| state.open_update(&service).is_none())
+        client::call(&paths, request::State).is_ok_and(|state| state.open_update(&service).is_none())
     })?;
     wait_until_both_have(home, &rebuilt)?;
     wait_until_both_are_ready(home)?;

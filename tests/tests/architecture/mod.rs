@@ -168,7 +168,8 @@ fn the_modules_of_backup_use_one_another_in_no_circle() {
 #[test]
 fn the_daemon_starts_its_tasks_as_workers_or_parts_of_one() {
     let crates = ["src", "radiator", "heat", "friends", "backups", "domain", "mail", "work"];
-    let is_in_daemon = |path: &Path| crates.iter().any(|it| path.starts_with(Path::new("supervisor").join(it)));
+    let is_in_daemon =
+        |path: &Path| crates.iter().any(|it| path.starts_with(Path::new("supervisor").join(it)));
     let nameless: Vec<_> = rust()
         .filter(|(path, _)| is_in_daemon(path) && !path.to_string_lossy().ends_with("tests.rs"))
         .filter(|(_, text)| code(text).contains("tokio::spawn("))

@@ -22,13 +22,13 @@ const YEARS_S: i64 = 5 * 365 * 24 * HOUR_S;
 const HOUR_MS: i64 = HOUR_S * 1_000;
 
 fn state_of(radiator: &Radiator) -> State {
-    client::ask(&radiator.paths().unwrap(), request::State).unwrap()
+    client::call(&radiator.paths().unwrap(), request::State).unwrap()
 }
 
 /// How far a radiator's daemon is ahead of our clock, ms.
 fn ahead_ms(home: &RecordHome, radiator: &str) -> Result<i64> {
     let report: PeerReport =
-        client::ask(&home.radiator(radiator)?.paths()?, request::CheckPeers { ports: vec![] })?;
+        client::call(&home.radiator(radiator)?.paths()?, request::CheckPeers { ports: vec![] })?;
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?.as_millis();
     Ok(i64::try_from(report.now_ms)? - i64::try_from(now)?)
 }
@@ -137,7 +137,7 @@ fn orders(then: &State) -> Vec<Command> {
             epoch_was,
             to: active,
             sets,
-            why: ActivationReason::Failover,
+            cause: ActivationReason::Failover,
             reason: StartReason::Interrupted,
         },
         Command::Stop {
@@ -195,7 +195,7 @@ fn told_late(radiator: &Radiator, epoch: u64, volume_epoch: u64) -> Result<()> {
         let cgroup = PathBuf::from("/sys/fs/cgroup/unified/thermidor-lab/none/containers/none");
         let late = guard.call(&Call::Register { service: service.clone(), epoch, cgroup, pid: None }).await?;
         ensure!(
-            matches!(&late, GuardReply::Refused { why } if why.contains("may not run it now")),
+            matches!(&late, GuardReply::Refused { reason } if reason.contains("may not run it now")),
             "the guard: {late:?}"
         );
         // This must not release a lease of another epoch, no matter what the guard answers.

@@ -8,7 +8,7 @@ use thermidor_api::states::{RadiatorState, ServiceState};
 use thermidor_lab::command::until;
 use thermidor_lab::home::{Member, Status};
 use thermidor_lab::radiator::ENGINE;
-use thermidor_model::telemetry::ENGINE_RESTART_MAX_MS;
+use thermidor_model::telemetry::ENGINE_RESTART_TIMEOUT_MS;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
 /// A service that exits with code 3 at once.
@@ -107,7 +107,7 @@ fn a_killed_engine_is_reported_and_moves_nothing() {
         // An engine that starts ends the containers that it finds, and on a busy machine it may take too long.
         if home.active().unwrap() != active {
             let events = home.home.run_here(&["events"]).unwrap();
-            let was_late = away >= Duration::from_millis(ENGINE_RESTART_MAX_MS);
+            let was_late = away >= Duration::from_millis(ENGINE_RESTART_TIMEOUT_MS);
             let why = format!("it can't start on {active} (the container engine does not answer)");
             assert!(was_late && events.contains(&why), "an engine's restart moves nothing: {events}");
         }

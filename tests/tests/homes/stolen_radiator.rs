@@ -11,7 +11,7 @@ use thermidor_tests::homes::thief::{TAKEN_AFTER, copied, taken_at};
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
 fn state(home: &RecordHome, seat: &str) -> Result<State> {
-    Ok(client::ask(&home.radiator(seat)?.paths()?, request::State)?)
+    Ok(client::call(&home.radiator(seat)?.paths()?, request::State)?)
 }
 
 #[test]

@@ -20,7 +20,7 @@ const MEMORY_MAX_KIB: u64 = 160 << 10;
 
 fn state(home: &RecordHome) -> State {
     let radiator = home.radiator(RADIATORS[0]).unwrap();
-    client::ask(&radiator.paths().unwrap(), request::State).unwrap()
+    client::call(&radiator.paths().unwrap(), request::State).unwrap()
 }
 
 /// The token with one part replaced and a correct checksum.

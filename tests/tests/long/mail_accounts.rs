@@ -123,7 +123,7 @@ fn mailboxes_stay_closed(mail: &MailHome) -> Result<()> {
     let paths = mail.home.lab.radiator(RADIATORS[0])?.paths()?;
     let service = "mail".parse()?;
     until(Duration::from_secs(120), "the home to know that mailbox", || {
-        let state = client::ask(&paths, request::State);
+        let state = client::call(&paths, request::State);
         Ok(state.is_ok_and(|state| state.is_removed_mail_account(&service, "luc")).then_some(()))
     })?;
     mail.refuses("mail account add luc", PASSWORD, "still has its mailbox")

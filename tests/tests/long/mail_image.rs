@@ -82,7 +82,7 @@ impl UpdatingHome {
 
     fn state(&self) -> State {
         let paths = self.home.lab.radiator(RADIATORS[0]).unwrap().paths().unwrap();
-        client::ask(&paths, request::State).unwrap()
+        client::call(&paths, request::State).unwrap()
     }
 
     fn record(&self) -> AutoUpdateRecord {

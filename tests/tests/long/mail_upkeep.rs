@@ -33,7 +33,7 @@ struct AgeingHome {
 
 impl AgeingHome {
     fn state(&self) -> Result<State> {
-        Ok(client::ask(&self.provider.home.lab.radiator(RADIATORS[0])?.paths()?, request::State)?)
+        Ok(client::call(&self.provider.home.lab.radiator(RADIATORS[0])?.paths()?, request::State)?)
     }
 
     fn records(&self) -> Result<MailRecords> {

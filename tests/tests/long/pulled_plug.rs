@@ -43,8 +43,9 @@ fn one_pulled_plug_sends_one_message_that_begins_with_its_cause() -> Result<()> 
 
     let paths = home.lab.radiator("salon")?.paths()?;
     let is_settled = || {
-        let state = client::ask(&paths, request::State)?;
-        let is_good = client::ask(&paths, request::Status)?.verdict.is_some_and(|it| it.level == Level::Good);
+        let state = client::call(&paths, request::State)?;
+        let is_good =
+            client::call(&paths, request::Status)?.verdict.is_some_and(|it| it.level == Level::Good);
         let has_copies = state.volumes.values().all(|volume| volume.in_sync.len() == 2);
         Ok(is_good && has_copies && state.problems.is_empty() && state.outbox.is_empty())
     };

@@ -83,7 +83,7 @@ fn yacy_indexes_its_sites_while_heat_is_wanted_and_starts_a_lost_crawl_again() -
     home.apply(&yaml)?;
     let reports = |what: &str, wanted: &dyn Fn(CrawlerReport) -> bool| {
         eventually(what, || {
-            let report = client::ask(&salon.paths()?, request::Status)?.services[0].crawler;
+            let report = client::call(&salon.paths()?, request::Status)?.services[0].crawler;
             ensure!(report.is_some_and(wanted), "{report:?}");
             Ok(())
         })

@@ -58,7 +58,7 @@ fn ensure_unknown_to_witness(home: &Home, password: &str, revision: u64) -> Resu
     ensure!(events.contains(&format!("version {revision} of home.yaml was applied")), "{events}");
 
     let witness = home.lab.radiator(WITNESS)?;
-    let state: State = client::ask(&witness.paths()?, request::State)?;
+    let state: State = client::call(&witness.paths()?, request::State)?;
     let told = serde_json::to_string(&state)? + &home.run_on(WITNESS, &["status", "-o", "json"])?;
     ensure!(!told.contains(password), "{told}");
 

@@ -66,7 +66,7 @@ fn a_home_shrinks_to_one_radiator_and_grows_back_serving_all_the_while() {
 fn fill_log(paths: &Paths) -> Result<()> {
     let put = || -> Result<()> {
         for _ in 0..ENTRIES / PARALLEL {
-            client::ask(paths, request::Put { value: "x".repeat(100) })?;
+            client::call(paths, request::Put { value: "x".repeat(100) })?;
         }
         Ok(())
     };

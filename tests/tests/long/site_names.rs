@@ -108,7 +108,7 @@ impl DomainHome {
     }
 
     fn state(&self) -> Result<State> {
-        Ok(client::ask(&self.0.home.lab.radiator(RADIATORS[0])?.paths()?, request::State)?)
+        Ok(client::call(&self.0.home.lab.radiator(RADIATORS[0])?.paths()?, request::State)?)
     }
 
     fn story(&self) -> Result<()> {

@@ -10,7 +10,7 @@ use thermidor_tests::homes::output::await_output;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
 fn state_on(home: &RecordHome, name: &str) -> Result<thermidor_model::State> {
-    Ok(client::ask(&home.radiator(name)?.paths()?, request::State)?)
+    Ok(client::call(&home.radiator(name)?.paths()?, request::State)?)
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use thermidor_api::states::ServiceState;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Status;
-use thermidor_planner::placement::PORT_BLOCKED_MAX_MS;
+use thermidor_planner::placement::PORT_BLOCKED_TIMEOUT_MS;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
 const WEB: &str = "  web:\n    image: thermidor/record:1\n    command: [ sleep, infinity ]\n    \
@@ -97,7 +97,7 @@ fn a_port_that_is_taken_at_the_address_makes_its_service_sick(home: &RecordHome)
     home.declare(&format!("{shop}{}", service("talk", 8083))).unwrap();
     let is_sick = |s: &Status| s.service("shop").is_some_and(|shop| shop.state == ServiceState::Sick);
     let before = home.home.wait(60, "shop to be sick", is_sick).unwrap();
-    std::thread::sleep(Duration::from_millis(PORT_BLOCKED_MAX_MS + 2_000));
+    std::thread::sleep(Duration::from_millis(PORT_BLOCKED_TIMEOUT_MS + 2_000));
     let after = home.home.wait(30, "shop to be still sick", is_sick).unwrap();
     assert_eq!(after.service("shop").unwrap().epoch, before.service("shop").unwrap().epoch);
     assert_eq!(after.address_holder(), Some(holder.as_str()));

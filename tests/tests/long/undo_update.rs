@@ -7,7 +7,7 @@ use serde_json::json;
 use std::fs;
 use std::process::Command;
 use std::time::Duration;
-use thermidor_api::page::action::Deed;
+use thermidor_api::page::action::PageAction;
 use thermidor_api::{client, request};
 use thermidor_lab::home::Home;
 use thermidor_model::State;
@@ -182,7 +182,7 @@ fn the_page_has_a_button_for_it(it: &Household) -> Result<()> {
     expect(it.update_to("regretted", "--wait 2s")?, true, "notes was updated")?;
     let shown = screen()?;
     ensure!([BUTTON, "Memory", "Disk space"].iter().all(|words| shown.contains(words)), "{shown}");
-    admin.form("/do", &[("deed", &json!(Deed::UndoUpdate { service: APP.parse()? }).to_string())])?;
+    admin.form("/do", &[("deed", &json!(PageAction::UndoUpdate { service: APP.parse()? }).to_string())])?;
     it.shows("1 has edition 1;")?;
     it.home.wait(60, "the update to end", |status| status.runs_on(APP).is_some())?;
     ensure!(!screen()?.contains(BUTTON));
@@ -222,7 +222,7 @@ fn after_reboots_and_a_failover_the_backup_serves(it: &Household) -> Result<()> 
     it.post("just before")?;
     expect(it.update_to("3", "--wait 2s")?, true, "notes was updated")?;
     it.post("since")?;
-    let state: State = client::ask(&home.lab.radiator(SEAT)?.paths()?, request::State)?;
+    let state: State = client::call(&home.lab.radiator(SEAT)?.paths()?, request::State)?;
     let before_update = &state.updates[APP].backup_to_go_back_to().context("its backup")?.named.snapshot;
 
     // Only the radiators have the images from now on.

@@ -149,7 +149,7 @@ fn each_failure_is_in_the_verdict_and_is_sent_once_when_it_begins_and_when_it_en
     // What was sent and not recorded as sent is sent again.
     soon("the home to record that", || {
         let state =
-            client::ask(&home.lab.radiator("salon").unwrap().paths().unwrap(), request::State).unwrap();
+            client::call(&home.lab.radiator("salon").unwrap().paths().unwrap(), request::State).unwrap();
         state.is_reported(&"radiator-unreachable/radiator/ballon".to_owned().into())
             && state.outbox.is_empty()
     });

@@ -24,7 +24,7 @@ fn shows(home: &Home, app: &str, condition: Condition, words: &str) -> Result<()
     let paths = home.lab.radiator("salon")?.paths()?;
     let look = || {
         std::thread::sleep(Duration::from_millis(400));
-        let status = client::ask(&paths, request::Status)?;
+        let status = client::call(&paths, request::Status)?;
         let line = status.services.iter().find(|line| line.name == app);
         let problems = status.verdict.iter().flat_map(|verdict| &verdict.problems);
         let needed =

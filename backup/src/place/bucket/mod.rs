@@ -153,7 +153,7 @@ impl Bucket {
         let folder = format!("{}{repository}/", self.top);
         let own_file = |Object { key, size }| {
             let kind = BlobKind::of(key.strip_prefix(&folder)?.split('/').next()?)?;
-            let name = BlobName::read(key.rsplit('/').next()?)?;
+            let name = BlobName::parse(key.rsplit('/').next()?)?;
             if key != self.key(&RepositoryFile::blob(repository, kind, name)) {
                 return None;
             }

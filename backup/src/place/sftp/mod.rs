@@ -108,7 +108,7 @@ impl SftpFolder {
     async fn blobs_in(&self, folder: &str, prefix: &str) -> Result<NamesAndSizes, PlaceError> {
         let entries = self.entries(folder).await?.into_iter();
         let files = entries.filter(|(name, attributes)| name.starts_with(prefix) && !attributes.is_folder);
-        Ok(files.filter_map(|(name, attributes)| Some((BlobName::read(&name)?, attributes.size?))).collect())
+        Ok(files.filter_map(|(name, attributes)| Some((BlobName::parse(&name)?, attributes.size?))).collect())
     }
 
     pub(super) async fn list(&self, repository: &str, kind: BlobKind) -> Result<NamesAndSizes, PlaceError> {

@@ -80,7 +80,7 @@ impl Route {
                 Err(_) => format!("it has sent nothing for {} s", silence.as_secs()),
             };
 
-            if started.elapsed() + delay >= self.timeouts.trouble {
+            if started.elapsed() + delay >= self.timeouts.retrying {
                 return Err(ResticError::Unreachable(reason));
             }
 

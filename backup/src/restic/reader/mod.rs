@@ -379,7 +379,7 @@ impl Reader {
 fn remove_unused(cache: &Path, is_used: impl Fn(BlobName) -> bool) -> io::Result<()> {
     for entry in std::fs::read_dir(cache)? {
         let entry = entry?;
-        if entry.file_name().to_str().and_then(BlobName::read).is_some_and(|name| !is_used(name)) {
+        if entry.file_name().to_str().and_then(BlobName::parse).is_some_and(|name| !is_used(name)) {
             remove_if_there(&entry.path())?;
         }
     }

@@ -49,7 +49,7 @@ impl FileTree for &OpenFolder {
             let entry = if kind.is_dir() {
                 TreeEntry::Folder
             } else if kind.is_file() {
-                let Some(metadata) = folder.about(&name)? else { continue };
+                let Some(metadata) = folder.metadata(&name)? else { continue };
                 let modified = (metadata.mtime(), metadata.mtime_nsec());
                 TreeEntry::File { size: metadata.len(), inode: metadata.ino(), modified }
             } else {

@@ -230,7 +230,7 @@ pub fn has_companions(mut folder: &OpenFolder, name: &OsStr) -> io::Result<bool>
     // Most files have no such neighbour, and then the folder need not be listed.
     let mut has_neighbour = false;
     for companion in FILE_ENGINES.iter().flat_map(|engine| engine.companions_of(name)) {
-        has_neighbour |= folder.about(companion)?.is_some();
+        has_neighbour |= folder.metadata(companion)?.is_some();
     }
 
     if !has_neighbour {

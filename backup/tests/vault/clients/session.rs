@@ -43,7 +43,7 @@ impl Session {
         let found = Command::new(script).arg(client).output().await.unwrap();
         assert!(found.status.success(), "{}", String::from_utf8_lossy(&found.stderr));
         let program = String::from_utf8(found.stdout).unwrap().trim_end().to_owned();
-        let vault = VaultFixture::with(terms(), |settings| settings.silence *= 10).await;
+        let vault = VaultFixture::with(terms(), |settings| settings.io_timeout *= 10).await;
         create(vault.at).await;
         let recorder = Recorder::before(vault.at).await;
         let dir = tempfile::tempdir().unwrap();

@@ -65,7 +65,7 @@ async fn five_hourly_services_stay_within_a_free_day_at_backblaze() {
     assert!(daily.reads > hourly.reads + 10, "{daily:?}");
 
     let audited = owner.job(&owner.open().await.unwrap()).audit(&record, clock).await;
-    assert_eq!((audited.failure, audited.asked.is_some_and(|it| it.kept > 0)), (None, true));
+    assert_eq!((audited.failure, audited.challenges.is_some_and(|it| it.kept > 0)), (None, true));
     // A full stock has eight challenges at a time, which is twice as many as this one.
     let half_audit = server.take_usage();
 

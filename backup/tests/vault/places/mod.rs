@@ -50,7 +50,7 @@ impl Owner {
     }
 
     fn job(&self, server: &PlaceServer) -> VaultJob<'_> {
-        VaultJob { at: server.at(), is_place: true, ..self.bob.round() }
+        VaultJob { address: server.address(), is_place: true, ..self.bob.round() }
     }
 
     fn add_file(&self, name: &str, seed: u64, length: usize) {

@@ -272,7 +272,7 @@ impl Circle {
     pub fn job(&self, server: &SpreadServer) -> VaultJob<'_> {
         VaultJob {
             restic: &self.restic,
-            at: server.at(),
+            address: server.at(),
             kit: &self.kit,
             home: home("bob"),
             generation: 0,
@@ -287,7 +287,7 @@ impl Circle {
     /// Returns why the task has failed.
     fn note(&mut self, record: BackupRecord) -> Option<String> {
         self.record = record;
-        self.record.failure.as_ref().map(|failure| failure.why.clone())
+        self.record.failure.as_ref().map(|failure| failure.error.clone())
     }
 
     pub async fn try_backup(&mut self) -> Option<String> {
@@ -343,7 +343,7 @@ impl Circle {
         let space = DiskSpace { used: 0, free: u64::MAX / 2, size: u64::MAX, free_files: None };
         self.job(&server).test_restore(target.path(), space, u64::MAX, &self.record).await.unwrap();
         assert!(files_below(target.path()) == files_below(&self.photos()), "other files were restored");
-        self.record = server.recorded(self.record.clone(), clock()).await;
+        self.record = server.with_findings(self.record.clone(), clock()).await;
     }
 
     /// Runs the stock restic on a plain repository, and returns its output.

@@ -43,10 +43,10 @@ async fn the_third_share_is_given_up_neither_for_an_absence_nor_for_a_passing_er
     bob.set(&["lac"], Door::Open);
     bob.set(&["port"], Door::Failing);
     bob.fill().await;
-    assert_eq!((bob.spread().bears, bob.named()), (Some(-2), vec!["port"]));
+    assert_eq!((bob.spread().tolerable_losses, bob.named()), (Some(-2), vec!["port"]));
     bob.set(&["port"], Door::Open);
     bob.fill().await;
-    assert_eq!((bob.spread().bears, bob.spread().needs_filling()), (Some(2), false));
+    assert_eq!((bob.spread().tolerable_losses, bob.spread().needs_filling()), (Some(2), false));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -62,7 +62,7 @@ async fn a_friend_that_drops_its_shares_is_named_and_only_a_full_one_is_not_wait
     bob.set(&["lac"], Door::Dropping);
     assert!(!may_prune(&bob, Duration::ZERO).await);
     bob.fill().await;
-    assert_eq!(bob.holder("lac").trouble.as_ref().unwrap().passes, FailureEnds::ByAPerson);
+    assert_eq!(bob.holder("lac").failure.as_ref().unwrap().ends, FailureEnds::ByAPerson);
     assert_eq!((bob.named(), bob.spread().is_filling), (vec!["lac"], false));
     bob.set(&["lac"], Door::Open);
     bob.lend("lac", 100_000);
@@ -79,7 +79,7 @@ async fn a_friend_that_evades_challenges_counts_as_lost_until_it_answers() {
     for named in [&[][..], &["lac"]] {
         bob.audit().await;
         bob.fill().await;
-        assert_eq!((bob.spread().bears, &bob.named()[..]), (Some(1), named));
+        assert_eq!((bob.spread().tolerable_losses, &bob.named()[..]), (Some(1), named));
     }
     // How many challenges are left depends on which friends were read. The next backup refills an empty stock.
     while bob.challenges("lac") > 0 {
@@ -88,9 +88,9 @@ async fn a_friend_that_evades_challenges_counts_as_lost_until_it_answers() {
     bob.set(&["lac"], Door::Open);
     bob.photo("second", 2, 1000);
     bob.back_up().await;
-    assert_eq!(bob.spread().bears, Some(1));
+    assert_eq!(bob.spread().tolerable_losses, Some(1));
     bob.audit().await;
-    assert_eq!((bob.spread().bears, bob.holder("lac").unanswered_since), (Some(2), None));
+    assert_eq!((bob.spread().tolerable_losses, bob.holder("lac").unanswered_since), (Some(2), None));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -120,7 +120,7 @@ async fn damage_that_stays_is_no_reason_to_check_all_files_again_and_an_endless_
     bob.fill().await;
     bob.set(&["lac"], Door::Unchecking);
     bob.fill().await;
-    let why = &bob.holder("lac").trouble.as_ref().unwrap().why;
+    let why = &bob.holder("lac").failure.as_ref().unwrap().error;
     assert!(why.contains("another friend") && bob.holder("lac").is_checked, "{why}");
 
     for number in 0..1000_u32 {
@@ -128,5 +128,5 @@ async fn damage_that_stays_is_no_reason_to_check_all_files_again_and_an_endless_
         fs::write(bob.folder("port").join("keys").join(name), "x").unwrap();
     }
     bob.fill().await;
-    assert_eq!(bob.holder("port").trouble.as_ref().unwrap().why, "sends more than it was asked for");
+    assert_eq!(bob.holder("port").failure.as_ref().unwrap().error, "sends more than it was asked for");
 }

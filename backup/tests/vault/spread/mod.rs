@@ -36,7 +36,7 @@ async fn each_of_five_friends_stores_a_third_and_any_three_give_every_byte() {
     let mut bob = Circle::new().await;
     bob.photo("second", 2, 2_600_000);
     bob.back_up().await;
-    assert_eq!((bob.spread().bears, bob.spread().needs_filling()), (Some(2), false));
+    assert_eq!((bob.spread().tolerable_losses, bob.spread().needs_filling()), (Some(2), false));
     for friend in FIVE {
         let stored: usize = files_below(&bob.folder(friend)).values().map(Vec::len).sum();
         assert!((1_000_000..1_020_000).contains(&stored), "{friend} stores {stored} of 3,000,000 bytes");
@@ -56,7 +56,7 @@ async fn each_of_five_friends_stores_a_third_and_any_three_give_every_byte() {
         }
     }
     bob.assert_restores().await;
-    assert_eq!((bob.spread().bears, bob.named().len()), (Some(0), 0));
+    assert_eq!((bob.spread().tolerable_losses, bob.named().len()), (Some(0), 0));
     bob.only(&FIVE[..2]);
     let why = bob.open().await.ensure_readable().unwrap_err().to_string();
     assert!(why.starts_with("reading needs 3 of the 5 friends, but colline does not answer"), "{why}");
@@ -85,7 +85,7 @@ async fn backups_go_on_without_one_friend_and_wait_without_two_and_filling_makes
     bob.photo("second", 2, 100_000);
     bob.set(&["alpes"], Door::Breaking);
     bob.back_up().await;
-    assert_eq!((bob.spread().bears, bob.holder("alpes").is_away), (Some(1), true));
+    assert_eq!((bob.spread().tolerable_losses, bob.holder("alpes").is_away), (Some(1), true));
 
     // It is back, but has missed a backup, and two others are away.
     bob.only(&["alpes", "plaine", "lac"]);
@@ -95,14 +95,21 @@ async fn backups_go_on_without_one_friend_and_wait_without_two_and_filling_makes
         why.starts_with("a backup needs 4 of the 5 friends") && why.contains("port does not answer"),
         "{why}"
     );
-    assert_eq!(bob.record.failure.as_ref().unwrap().passes, FailureEnds::ByItself);
-    assert_eq!((bob.record.made, bob.spread().bears), (before, Some(-1)));
+    assert_eq!(bob.record.failure.as_ref().unwrap().ends, FailureEnds::ByItself);
+    assert_eq!((bob.record.made, bob.spread().tolerable_losses), (before, Some(-1)));
 
     bob.only(&FIVE);
     let cut_short = bob.open().await.fill(&bob.record, Duration::ZERO, clock).await.spread.unwrap();
-    assert!(cut_short.is_filling && cut_short.holders["alpes"].lacks >= 4 && cut_short.bears == Some(1));
+    assert!(
+        cut_short.is_filling
+            && cut_short.holders["alpes"].missing_files >= 4
+            && cut_short.tolerable_losses == Some(1)
+    );
     bob.fill().await;
-    assert_eq!((bob.spread().bears, bob.spread().needs_filling(), bob.named().len()), (Some(2), false, 0));
+    assert_eq!(
+        (bob.spread().tolerable_losses, bob.spread().needs_filling(), bob.named().len()),
+        (Some(2), false, 0)
+    );
     bob.only(&["alpes", "plaine", "lac"]);
     bob.assert_restores().await;
 }
@@ -112,7 +119,7 @@ async fn a_challenge_finds_a_lost_share_and_filling_repairs_all_damage_there() {
     let mut bob = Circle::new().await;
     bob.back_up().await;
     bob.audit().await;
-    let asked = bob.record.asked.clone().unwrap();
+    let asked = bob.record.challenges.clone().unwrap();
     assert_eq!((asked.ranges, asked.kept, bob.named().len()), (5, 5, 0));
     let intact = files_below(&bob.folder("lac"));
     for share in bob.stored("lac", "data") {
@@ -122,11 +129,14 @@ async fn a_challenge_finds_a_lost_share_and_filling_repairs_all_damage_there() {
     flip_last_byte(&bob.stored("lac", "index")[0]);
     fs::remove_file(&bob.stored("lac", "snapshots")[0]).unwrap();
     bob.audit().await;
-    assert_eq!((bob.named(), bob.spread().bears, bob.spread().needs_filling()), (vec!["lac"], Some(1), true));
+    assert_eq!(
+        (bob.named(), bob.spread().tolerable_losses, bob.spread().needs_filling()),
+        (vec!["lac"], Some(1), true)
+    );
     bob.fill().await;
     assert!(files_below(&bob.folder("lac")) == intact, "lac was not repaired");
     assert_eq!(
-        (bob.named(), bob.spread().bears, bob.spread().needs_filling()),
+        (bob.named(), bob.spread().tolerable_losses, bob.spread().needs_filling()),
         (vec!["lac"], Some(2), false)
     );
 }
@@ -185,14 +195,14 @@ async fn a_dishonest_friend_plants_nothing_and_is_named() {
     let pack = ask(server.at(), "GET", &path, &[], b"").await.body;
     assert_eq!((BlobName::of(&pack).to_string().as_str(), &part[..]), (name_of(&large), &pack[10..20]));
     bob.set(&["port"], Door::Open);
-    bob.record = server.recorded(bob.record.clone(), clock()).await;
+    bob.record = server.with_findings(bob.record.clone(), clock()).await;
     assert_eq!(bob.named(), ["alpes"]);
 
     // It keeps its forgery, shows another config, and changes whatever it sends.
     bob.fill().await;
-    let trouble = bob.holder("alpes").trouble.clone().unwrap();
+    let trouble = bob.holder("alpes").failure.clone().unwrap();
     assert!(
-        trouble.passes == FailureEnds::ByAPerson && trouble.why.contains("another friend"),
+        trouble.ends == FailureEnds::ByAPerson && trouble.error.contains("another friend"),
         "{trouble:?}"
     );
     flip_last_byte(&bob.folder("alpes").join("config"));
@@ -200,7 +210,7 @@ async fn a_dishonest_friend_plants_nothing_and_is_named() {
     bob.photo("second", 2, 100_000);
     bob.back_up().await;
     bob.assert_restores().await;
-    assert_eq!((bob.named(), bob.spread().bears), (vec!["alpes"], Some(1)));
+    assert_eq!((bob.named(), bob.spread().tolerable_losses), (vec!["alpes"], Some(1)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -241,7 +251,10 @@ async fn nothing_is_pruned_without_all_friends_and_then_only_after_the_agreed_ti
         );
     }
     assert!(!listed(bob.friends["lac"].direct, &format!("{FOLDER}/data")).await.contains_key(&left_over));
-    assert_eq!((bob.spread().bears, bob.spread().needs_filling(), bob.named().len()), (Some(2), false, 0));
+    assert_eq!(
+        (bob.spread().tolerable_losses, bob.spread().needs_filling(), bob.named().len()),
+        (Some(2), false, 0)
+    );
     // The daily look for expired backups needs the friends' clocks.
     let server = bob.open().await;
     let untidy = BackupRecord { tidied: None, ..bob.record.clone() };

@@ -104,7 +104,7 @@ impl Vault {
     }
 
     async fn status(&self) -> Status {
-        Status::ask(&self.dir.path().join("run"), PATIENCE).await.unwrap()
+        Status::fetch(&self.dir.path().join("run"), PATIENCE).await.unwrap()
     }
 }
 
@@ -146,7 +146,7 @@ async fn the_config_file_adds_and_removes_friends_and_their_connections() {
     assert_eq!(ask(&mut bob, "GET", &blob(b"one"), b"").await, (200, "one".into()));
     let status = vault.status().await.friends.remove(&home("bob")).unwrap();
     assert_eq!((status.used, status.quota, status.connections), (3, 1 << 20, 1));
-    assert_eq!(status.generation_heard, 3);
+    assert_eq!(status.highest_generation, 3);
     write_config(vault.dir.path(), &[("carol", friend(4, 1))]);
     let closed = tokio::time::timeout(PATIENCE, bob.stream.read_u8()).await.unwrap();
     assert!(closed.is_err());
@@ -164,7 +164,8 @@ impl Vault {
         let mut last = None;
         for _ in 0..100 {
             // The socket does not exist before the process has started.
-            last = Status::ask(&self.dir.path().join("run"), PATIENCE).await.ok().and_then(|told| told.left);
+            last =
+                Status::fetch(&self.dir.path().join("run"), PATIENCE).await.ok().and_then(|told| told.left);
             if last.as_ref() == Some(&wanted) {
                 return;
             }
@@ -290,7 +291,7 @@ async fn a_recovered_home_has_read_access_until_confirmed_and_then_the_earlier_o
     assert_eq!(ask(&mut back, "GET", &lock, b"").await.0, 404);
     assert_eq!(ask(&mut bob, "GET", &lock, b"").await.0, 200);
     assert_eq!(ask(&mut bob, "GET", &own, b"").await.0, 404);
-    assert_eq!(vault.status().await.friends[&home("bob")].generation_heard, 4);
+    assert_eq!(vault.status().await.friends[&home("bob")].highest_generation, 4);
 
     // Confirmed: the recovered home may write, and the earlier one is refused with the reason.
     write_config(vault.dir.path(), &[("bob", friend(2, 4))]);
@@ -327,7 +328,7 @@ async fn only_an_earlier_generation_gets_the_claim_of_a_later_one() {
         vault.until(2, 4, |came| came.as_ref().is_ok_and(|to| !to.welcome.read_only)).await.unwrap();
     // Confirmed, but without a claim yet: the refusal is text alone, which stops no home.
     let refused = vault.dial(2, 3).await.unwrap_err().refusal().unwrap().clone();
-    assert!(refused.why.contains("recovered or rescued elsewhere") && refused.word.is_none());
+    assert!(refused.reason.contains("recovered or rescued elsewhere") && refused.claim.is_none());
     let thief = Signer::from_seed(&[9; 32]).unwrap();
     let forged = serde_json::to_vec(&generation_claim::sign(&thief, &between, later).unwrap()).unwrap();
     assert_eq!(ask(&mut back, "POST", path, &forged).await.0, 403);
@@ -340,7 +341,7 @@ async fn only_an_earlier_generation_gets_the_claim_of_a_later_one() {
     assert_eq!(ask(&mut back, "GET", path, b"").await.1.as_bytes(), word(later));
 
     let refused = vault.dial(2, 3).await.unwrap_err().refusal().unwrap().clone();
-    let received = generation_claim::verify(&refused.word.unwrap(), &kit.public(), &between, 3);
+    let received = generation_claim::verify(&refused.claim.unwrap(), &kit.public(), &between, 3);
     assert_eq!(received, Ok(later));
     // Also after a restart of the vault, and after another recovery, until the next generation leaves its own claim.
     let Vault { dir, at, end, task } = vault;
@@ -351,7 +352,7 @@ async fn only_an_earlier_generation_gets_the_claim_of_a_later_one() {
     vault.until(2, 5, Result::is_ok).await.unwrap();
     for (own, expected) in [(3, Ok(later)), (4, Err(ClaimError::NotLater(4)))] {
         let refused = vault.dial(2, own).await.unwrap_err().refusal().unwrap().clone();
-        assert_eq!(generation_claim::verify(&refused.word.unwrap(), &kit.public(), &between, own), expected);
+        assert_eq!(generation_claim::verify(&refused.claim.unwrap(), &kit.public(), &between, own), expected);
     }
 }
 
@@ -458,7 +459,7 @@ async fn a_vault_goes_by_the_name_that_the_friend_has_for_it() {
 }
 
 async fn announced_kit(vault: &Vault) -> Option<NewKeys> {
-    vault.status().await.friends[&home("bob")].kit_said
+    vault.status().await.friends[&home("bob")].announced_kit
 }
 
 #[tokio::test]

@@ -45,7 +45,7 @@ pub(super) fn rank_text(view: &View<'_>, service: &ServiceName, node: NodeId) ->
         text.push_str(&format!(", {broken}"));
     }
     if let Some(blocked) = view.blocked_port(service, node) {
-        text.push_str(&format!(", port {} is not open ({})", blocked.port, blocked.why));
+        text.push_str(&format!(", port {} is not open ({})", blocked.port, blocked.error));
     }
     if let Some(until) = present.and_then(|s| s.avoid.get(&node)).filter(|u| is_avoided(view.now, **u)) {
         text.push_str(&format!(

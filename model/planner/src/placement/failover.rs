@@ -4,7 +4,7 @@
 use super::feasible::feasible;
 use super::service::{ServiceCase, ServiceDecision};
 use super::view::{silence_ms, within};
-use super::{FIRST_START_WAIT_MS, REPEATED_LOSS_MS, START_GUARD, UNREACHABLE_MAX_MS};
+use super::{FIRST_START_WAIT_MS, REPEATED_LOSS_MS, START_GUARD, UNREACHABLE_TIMEOUT_MS};
 use thermidor_model::command::ActivationReason;
 use thermidor_model::lease::PAUSE_MAX;
 use thermidor_model::placement::{BrokenVolume, Fault, StartReason, StopReason};
@@ -130,7 +130,7 @@ fn record_stop_when_lost(case: &ServiceCase<'_>, active: NodeId) -> ServiceDecis
     // A person switches a dead radiator off before it leaves the home.
     let is_off = view.state.members.get(&active).is_none_or(|member| member.off.is_some());
     let may_go_on = broken.is_none() && case.service.phase == Phase::Run && !is_off;
-    let wait_ms = if may_go_on { PAUSE_MAX.as_secs() * 1000 } else { UNREACHABLE_MAX_MS };
+    let wait_ms = if may_go_on { PAUSE_MAX.as_secs() * 1000 } else { UNREACHABLE_TIMEOUT_MS };
     if down_ms.min(view.observed.leading_ms) < wait_ms {
         return ServiceDecision::default();
     }
@@ -163,7 +163,7 @@ pub fn stop_for_promotion(
         state.volumes.get(volume).filter(|it| !it.driver.is_folder() && !it.in_sync.contains(&to))?;
     let service = state.services.get(&volume.service).filter(|it| it.phase == Phase::Run)?;
     let active = volume.active?;
-    if silence_ms(observed, active).min(observed.leading_ms) < UNREACHABLE_MAX_MS {
+    if silence_ms(observed, active).min(observed.leading_ms) < UNREACHABLE_TIMEOUT_MS {
         return None;
     }
 

@@ -93,7 +93,7 @@ fn is_any_service_moving(view: &View<'_>, actions: &[Action]) -> bool {
         _ if matches!(service.phase, Phase::Stop { .. }) => true,
         Some(active) => {
             !is_running_on(view, name, active)
-                && within(view.now, service.since_ms, view.state.timing.park_max_ms)
+                && within(view.now, service.since_ms, view.state.timing.park_timeout_ms)
         }
         None => false,
     };

@@ -4,7 +4,7 @@ use super::DAY_MS;
 use super::rank::{allowed_w, worth_on};
 use super::view::{View, within};
 use thermidor_model::heat::Activity;
-use thermidor_model::host_needs::tie;
+use thermidor_model::host_needs::tie_reason;
 use thermidor_model::placement::Gain;
 use thermidor_model::state::Service;
 use thermidor_model::{NodeId, ServiceName};
@@ -123,7 +123,7 @@ fn is_of_use(view: &View<'_>, service: &ServiceName, node: NodeId) -> bool {
 pub(super) fn is_due(view: &View<'_>) -> bool {
     view.state.services.iter().any(|(name, service)| {
         let Some(active) = service.active else { return false };
-        if view.spec.services.get(name).and_then(|spec| tie(spec.app.as_deref()?)).is_some() {
+        if view.spec.services.get(name).and_then(|spec| tie_reason(spec.app.as_deref()?)).is_some() {
             return false;
         }
         if super::layer_ties::tie_to(view, name, active).is_some() {

@@ -3,14 +3,14 @@
 
 use super::Action;
 use super::view::View;
-use thermidor_model::folder_observation::{FolderLook, KnownFolder};
+use thermidor_model::folder_observation::{FolderObservation, KnownFolder};
 use thermidor_model::placement::Hindrance;
 use thermidor_model::spec::ServiceSpec;
 use thermidor_model::{Command, NodeId, ServiceName};
 
 /// What the radiators on which an app may run have reported about one folder.
 struct FolderSurvey<'a> {
-    best: Option<&'a FolderLook>,
+    best: Option<&'a FolderObservation>,
     /// Radiators whose report is still needed.
     awaited: Vec<NodeId>,
 }
@@ -25,7 +25,7 @@ fn survey<'a>(view: &View<'a>, app: &ServiceName, spec: &ServiceSpec, path: &str
     // A radiator that is away may have the disk. But an app that is in service and gets a new folder is not kept down.
     let active = view.state.active_radiator(app);
     let needs_all =
-        best.is_none_or(FolderLook::is_bare) && !active.is_some_and(|node| view.is_reachable(node));
+        best.is_none_or(FolderObservation::is_bare) && !active.is_some_and(|node| view.is_reachable(node));
     let is_awaited = |node: &NodeId| reported(*node).is_none() && (needs_all || view.is_reachable(*node));
     FolderSurvey { best, awaited: allowed.iter().copied().filter(is_awaited).collect() }
 }
@@ -44,7 +44,7 @@ pub(super) fn reconcile(view: &View<'_>, actions: &mut Vec<Action>) {
                 continue;
             }
 
-            actions.push(Action::Propose(Command::NoteHostFolder {
+            actions.push(Action::Propose(Command::RecordHostFolder {
                 app: app.clone(),
                 path: path.to_owned(),
                 was: None,

@@ -32,8 +32,8 @@ pub use replicas::replica_id;
 pub use requests::{MoveObstacle, move_obstacle, off_warnings, staying_services};
 pub use shutdown::awaited_at_shutdown;
 pub use time::{
-    AVOID_MS, FIRST_START_WAIT_MS, Now, PORT_BLOCKED_MAX_MS, REPEATED_LOSS_MS, REPLICA_RETRY_MAX_MS,
-    REPLICA_RETRY_MS, START_GRACE_MS, UNREACHABLE_MAX_MS,
+    AVOID_MS, FIRST_START_WAIT_MS, Now, PORT_BLOCKED_TIMEOUT_MS, REPEATED_LOSS_MS,
+    REPLICA_RETRY_DELAY_MAX_MS, REPLICA_RETRY_DELAY_MS, START_GRACE_MS, UNREACHABLE_TIMEOUT_MS,
 };
 pub(crate) use view::{is_handing_over, silence_ms};
 

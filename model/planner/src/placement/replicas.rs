@@ -4,7 +4,7 @@
 use super::feasible::feasible;
 use super::rank::rank;
 use super::view::{View, within};
-use super::{Action, DAY_MS, REPLICA_RETRY_MAX_MS, REPLICA_RETRY_MS};
+use super::{Action, DAY_MS, REPLICA_RETRY_DELAY_MAX_MS, REPLICA_RETRY_DELAY_MS};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use thermidor_model::host_needs::has_needs;
@@ -220,7 +220,8 @@ impl DeclaredVolume<'_> {
     /// Whether a person has asked for all of the volume's data to be replaced by a backup.
     fn awaits_whole_restore(&self) -> bool {
         let restore = self.view.state.restores.get(&self.volume.service);
-        restore.is_some_and(|it| it.wish.path.is_none() && matches!(it.stage, RestoreStage::Filling { .. }))
+        restore
+            .is_some_and(|it| it.options.path.is_none() && matches!(it.stage, RestoreStage::Filling { .. }))
     }
 
     /// Whether a replica can count towards `replicas_wanted`.
@@ -381,8 +382,8 @@ impl DeclaredVolume<'_> {
         let removals = view.state.replica_removals(self.name, node);
         let mut today = removals.into_iter().rev().take_while(|at_ms| within(view.now, *at_ms, DAY_MS));
         let Some(last_ms) = today.next() else { return false };
-        let backoff_ms =
-            today.fold(REPLICA_RETRY_MS, |backoff_ms, _| (backoff_ms * 4).min(REPLICA_RETRY_MAX_MS));
+        let backoff_ms = today
+            .fold(REPLICA_RETRY_DELAY_MS, |backoff_ms, _| (backoff_ms * 4).min(REPLICA_RETRY_DELAY_MAX_MS));
         within(view.now, last_ms, backoff_ms)
     }
 

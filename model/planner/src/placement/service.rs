@@ -5,18 +5,18 @@ use super::heat_move::{REST_DAYS, Restraint, gain, restraint};
 use super::rank::{rank, ranks, worth_on};
 use super::view::{View, silence_ms, within};
 use super::{
-    AVOID_MS, Action, PORT_BLOCKED_MAX_MS, Plan, RankedRadiator, Reason, explanation, failover, layer_ties,
-    only_voter, requests, shutdown, together, volume_change,
+    AVOID_MS, Action, PORT_BLOCKED_TIMEOUT_MS, Plan, RankedRadiator, Reason, explanation, failover,
+    layer_ties, only_voter, requests, shutdown, together, volume_change,
 };
 use thermidor_model::command::ActivationReason;
-use thermidor_model::host_needs::tie;
+use thermidor_model::host_needs::tie_reason;
 use thermidor_model::placement::{
     Compulsion, Confinement, Gain, Hindrance, StartReason, StopReason, Unwelcome,
 };
 use thermidor_model::spec::ServiceSpec;
 use thermidor_model::spec::units::rounded_duration;
 use thermidor_model::state::{Phase, Service};
-use thermidor_model::telemetry::{CRASHES_MAX, ENGINE_AWAY_MAX_MS, LeaseState, Readiness, Report};
+use thermidor_model::telemetry::{CRASHES_MAX, ENGINE_AWAY_TIMEOUT_MS, LeaseState, Readiness, Report};
 use thermidor_model::{Command, NodeId, ServiceName};
 
 /// How long a member may be silent before its holds on apps end.
@@ -66,7 +66,7 @@ impl ServiceCase<'_> {
         !self.must_leave(node) && self.view.blocked_port(self.name, node).is_none()
     }
 
-    pub fn activate(&self, to: NodeId, why: ActivationReason, reason: StartReason) -> ServiceDecision {
+    pub fn activate(&self, to: NodeId, cause: ActivationReason, reason: StartReason) -> ServiceDecision {
         let sentence = reason.sentence(self.name, &self.view.name(to));
         let sets = self.view.state.volumes_of(self.name).map(|(n, v)| (n.clone(), v.set_version)).collect();
         let command = Command::Activate {
@@ -74,7 +74,7 @@ impl ServiceCase<'_> {
             epoch_was: self.service.epoch,
             to,
             sets,
-            why,
+            cause,
             reason,
         };
         (vec![command], sentence)
@@ -98,14 +98,17 @@ impl ServiceCase<'_> {
 
     /// Completes a request to move the service to where it already is.
     pub fn stay_as_requested(&self, node: NodeId) -> ServiceDecision {
-        let done = Command::ForgetWish { service: self.name.clone(), to: node, why: None };
+        let done = Command::ForgetMoveRequest { service: self.name.clone(), to: node, hindrance: None };
         (vec![done], format!("{} stays on {}, as requested", self.name, self.view.name(node)))
     }
 
     /// Gives up a requested move; the reason becomes an event, for the person who asked.
     pub fn cancel_request(&self, to: NodeId, hindrance: Hindrance) -> ServiceDecision {
         let sentence = hindrance.sentence(self.name, &self.view.name(to));
-        (vec![Command::ForgetWish { service: self.name.clone(), to, why: Some(hindrance) }], sentence)
+        (
+            vec![Command::ForgetMoveRequest { service: self.name.clone(), to, hindrance: Some(hindrance) }],
+            sentence,
+        )
     }
 }
 
@@ -247,7 +250,7 @@ pub(super) fn stand_down(view: &View<'_>, plan: &mut Plan) {
 fn decide_start(case: &ServiceCase<'_>) -> ServiceDecision {
     let name = case.name;
     let mut cancellations = vec![];
-    if let Some(requested) = case.service.wish {
+    if let Some(requested) = case.service.requested_move {
         match feasible(case.view, name, case.spec, requested) {
             Ok(()) => return case.activate(requested, ActivationReason::Planned, StartReason::Requested),
             Err(obstacle) => (cancellations, _) = case.cancel_request(requested, obstacle.hindrance),
@@ -287,7 +290,7 @@ fn why_moving(case: &ServiceCase<'_>) -> ActivationReason {
     let source = case
         .service
         .moving
-        .filter(|m| m.why == ActivationReason::Heat && m.to != Some(m.from))
+        .filter(|m| m.reason == ActivationReason::Heat && m.to != Some(m.from))
         .map(|m| m.from);
     match source.and_then(|from| rank(case.view, case.name, case.spec, from)) {
         Some(rank) if !rank.must_leave && !rank.port_blocked && !rank.lacks_vote => ActivationReason::Heat,
@@ -379,7 +382,7 @@ fn decide_from_report(case: &ServiceCase<'_>, active: NodeId, report: &Report) -
 
     // The service may still serve, but nothing there would start it again.
     if instance.is_some()
-        && report.engine_away_ms >= ENGINE_AWAY_MAX_MS
+        && report.engine_away_ms >= ENGINE_AWAY_TIMEOUT_MS
         && let Some(to) = case.better_than(active)
     {
         return Some(case.leave(active, to, Compulsion::EngineAway));
@@ -420,7 +423,7 @@ fn leave_blocked_port(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceD
     }
 
     // The service may just have failed over from the radiator that looks better.
-    if within(view.now, case.service.since_ms, PORT_BLOCKED_MAX_MS) {
+    if within(view.now, case.service.since_ms, PORT_BLOCKED_TIMEOUT_MS) {
         return Some(
             case.stay(active, format!("{hindrance}; it has only just started, and leaves in a moment")),
         );
@@ -475,7 +478,7 @@ fn move_after_crashes(case: &ServiceCase<'_>, active: NodeId, detail: &str) -> S
 /// A move that a person asked for: carried out, postponed while the obstacle may pass, or given up.
 fn requested_move(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecision> {
     let name = case.name;
-    let requested = case.service.wish?;
+    let requested = case.service.requested_move?;
     let to = case.view.name(requested);
     if requested == active {
         return Some(case.stay_as_requested(requested));
@@ -535,7 +538,7 @@ pub(super) fn move_for_heat(case: &ServiceCase<'_>, active: NodeId, moving: bool
         return FreeMove::Stay("its tasks make the heat, and a move would interrupt them".into());
     }
     if let Some(app) = case.spec.app.as_deref()
-        && let Some(tie) = tie(app)
+        && let Some(tie) = tie_reason(app)
     {
         let at = match view.state.members.get(&active) {
             Some(member) if app.uses_host_network() => format!(" and is reached at {}", member.address.ip()),

@@ -7,7 +7,7 @@ use super::view::{View, location, within};
 use std::cmp::Reverse;
 use thermidor_model::placement::Hindrance;
 use thermidor_model::state::Phase;
-use thermidor_model::telemetry::{ENGINE_AWAY_MAX_MS, LeaseState};
+use thermidor_model::telemetry::{ENGINE_AWAY_TIMEOUT_MS, LeaseState};
 use thermidor_model::{NodeId, ServiceName};
 
 fn has_lost_lease(view: &View<'_>, app: &ServiceName, node: NodeId) -> bool {
@@ -44,7 +44,7 @@ pub(super) fn obstacle(view: &View<'_>, app: &ServiceName, node: NodeId) -> Opti
     }
 
     // A new image that can't be had does not stop the old one.
-    let report = view.report(node).filter(|report| report.engine_away_ms < ENGINE_AWAY_MAX_MS);
+    let report = view.report(node).filter(|report| report.engine_away_ms < ENGINE_AWAY_TIMEOUT_MS);
     obstacle.is_transient |= matches!(obstacle.remedy, Remedy::Correct(_))
         && report.and_then(|report| report.instances.get(app)).is_some_and(|instance| instance.running);
     Some(obstacle)

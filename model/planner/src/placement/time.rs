@@ -11,8 +11,7 @@ pub const START_GRACE_MS: u64 = 2_000;
 
 /// After this time a service that is to stop, or whose replica is unusable, is recorded as stopped if no other
 /// radiator can run it.
-#[deprecated = "UNREACHABLE_MAX_MS=>UNREACHABLE_TIMEOUT_MS"]
-pub const UNREACHABLE_MAX_MS: u64 = 10_000;
+pub const UNREACHABLE_TIMEOUT_MS: u64 = 10_000;
 
 /// An active that loses its lease again within this time is replaced by another radiator. The time is long enough
 /// for a volume that stalls again after the restart.
@@ -20,20 +19,17 @@ pub const REPEATED_LOSS_MS: u64 = 90_000;
 
 /// After this time a service, or the floating address, leaves a radiator on which a port is not open. A restart of
 /// the ingress takes less, and must move nothing.
-#[deprecated = "PORT_BLOCKED_MAX_MS=>PORT_BLOCKED_TIMEOUT_MS"]
-pub const PORT_BLOCKED_MAX_MS: u64 = 10_000;
+pub const PORT_BLOCKED_TIMEOUT_MS: u64 = 10_000;
 
 /// How long a service avoids a radiator on which it kept crashing.
 pub const AVOID_MS: u64 = 10 * 60 * 1000;
 
 /// The delay before a removed replica is created again on the same radiator. Each further removal there within a day
 /// makes it four times as long, because every copy takes the whole volume. Applying home.yaml ends the delay.
-#[deprecated = "REPLICA_RETRY_MS=>REPLICA_RETRY_DELAY_MS"]
-pub const REPLICA_RETRY_MS: u64 = 10_000;
+pub const REPLICA_RETRY_DELAY_MS: u64 = 10_000;
 
 /// The longest delay before a removed replica is created again.
-#[deprecated = "REPLICA_RETRY_MAX_MS=>REPLICA_RETRY_DELAY_MAX_MS"]
-pub const REPLICA_RETRY_MAX_MS: u64 = 3_600_000;
+pub const REPLICA_RETRY_DELAY_MAX_MS: u64 = 3_600_000;
 
 /// How long a machine that shuts down waits before it hands anything over. A UPS shuts all machines down at nearly
 /// the same time.

@@ -7,7 +7,7 @@ use super::service::{FreeMove, ServiceCase, ServiceDecision, decide_alone, move_
 use super::site::{self, can_stay, folders_of, obstacle, obstacle_of_group};
 use super::view::{View, location};
 use std::collections::BTreeMap;
-use thermidor_model::host_needs::tie;
+use thermidor_model::host_needs::tie_reason;
 use thermidor_model::placement::{GroupCause, Hindrance, StopReason, companions_text};
 use thermidor_model::state::Phase;
 use thermidor_model::telemetry::LeaseState;
@@ -65,7 +65,9 @@ fn request_obstacle(view: &View<'_>, app: &ServiceName, to: NodeId) -> Option<(H
 
 fn requested(view: &View<'_>, group: &[&ServiceName]) -> Option<Site> {
     group.iter().find_map(|app| {
-        let node = view.state.services[*app].wish.filter(|to| request_obstacle(view, app, *to).is_none())?;
+        let node = view.state.services[*app]
+            .requested_move
+            .filter(|to| request_obstacle(view, app, *to).is_none())?;
         Some(Site::because(node, GroupCause::Requested { app: (*app).clone() }))
     })
 }
@@ -89,7 +91,7 @@ fn restraint(view: &View<'_>, app: &ServiceName, here: NodeId) -> Option<String>
     let service = &state.services[app];
     let instance = view.report(here).and_then(|report| report.instances.get(app));
 
-    let why = if service.moving.is_some() || service.wish.is_some() {
+    let why = if service.moving.is_some() || service.requested_move.is_some() {
         "is to move"
     } else if service.active? != here {
         "is on another radiator"
@@ -101,7 +103,7 @@ fn restraint(view: &View<'_>, app: &ServiceName, here: NodeId) -> Option<String>
         "has ended, and would run again"
     } else {
         let of_layer = super::layer_ties::tie_to(view, app, here).map(ToString::to_string);
-        return of_layer.or_else(|| tie(state.declared_app(app)?));
+        return of_layer.or_else(|| tie_reason(state.declared_app(app)?));
     };
     Some(why.into())
 }
@@ -150,7 +152,7 @@ pub(super) fn decide(case: &ServiceCase<'_>, site: &Site) -> ServiceDecision {
         .active
         .filter(|node| has_lease && case.service.phase == Phase::Run && view.report(*node).is_some());
     match running {
-        Some(active) if view.state.is_to_change_volumes(name) => decide_towards(case, active),
+        Some(active) if view.state.has_pending_volume_change(name) => decide_towards(case, active),
         Some(active) => {
             handle_move_request(case, active).unwrap_or_else(|| decide_running(case, active, to, site))
         }
@@ -171,7 +173,7 @@ fn decide_towards(case: &ServiceCase<'_>, to: NodeId) -> ServiceDecision {
 /// it, or if its obstacle is transient.
 fn handle_move_request(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecision> {
     let name = case.name;
-    let wish = case.service.wish?;
+    let wish = case.service.requested_move?;
     if wish == active {
         return Some(case.stay_as_requested(wish));
     }
@@ -190,7 +192,7 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, to: NodeId, site: &Sit
 
     if active == to && is_well_here {
         let waits = view.state.awaited_data_text(name).or_else(|| view.state.awaited_folder_text(name));
-        let wish = case.service.wish.and_then(|wish| {
+        let wish = case.service.requested_move.and_then(|wish| {
             Some(format!(
                 "will move to {} as requested, but has to wait: {}",
                 view.name(wish),

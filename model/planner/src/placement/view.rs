@@ -1,6 +1,6 @@
 //! The planner's queries about the state and the reports.
 
-use super::{AVOID_MS, Now, PORT_BLOCKED_MAX_MS};
+use super::{AVOID_MS, Now, PORT_BLOCKED_TIMEOUT_MS};
 use crate::voters::is_about_to_arm;
 use std::collections::BTreeMap;
 use thermidor_model::heat::HeatReport;
@@ -304,7 +304,7 @@ impl<'a> View<'a> {
 
     /// Whether a port has been blocked for so long that the service or address that is already there should leave.
     pub fn has_lasted(&self, blocked: &BlockedPort) -> bool {
-        blocked.blocked_ms >= PORT_BLOCKED_MAX_MS * u64::from(self.state.timing.slowness())
+        blocked.blocked_ms >= PORT_BLOCKED_TIMEOUT_MS * u64::from(self.state.timing.slowness())
     }
 
     /// Whether a replica there may be out of date: its image was opened, and has not been proved current since.

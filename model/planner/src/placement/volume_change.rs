@@ -12,14 +12,14 @@ use thermidor_model::{NodeId, ServiceName};
 pub(super) fn decide(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecision> {
     let view = case.view;
     let name = case.name;
-    if !view.state.is_to_change_volumes(name) {
+    if !view.state.has_pending_volume_change(name) {
         return None;
     }
 
     let here = view.name(active);
     let is_welcome = |node: &NodeId| !case.must_leave(*node);
     let stays = could_restart_here(case, active).then_some(active);
-    let wish = case.service.wish.filter(|to| case.feasible(*to)).filter(is_welcome);
+    let wish = case.service.requested_move.filter(|to| case.feasible(*to)).filter(is_welcome);
     let to = wish.or(stays.filter(is_welcome)).or_else(|| case.better_than(active)).or(stays);
     if let Some(to) = to.or_else(|| case.others(active).next().map(|r| r.node)) {
         return Some(case.stop(active, Some(to), StopReason::VolumesChanged));

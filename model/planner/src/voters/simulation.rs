@@ -32,7 +32,7 @@ const HOMES: [(usize, bool); 7] =
     [(2, false), (2, true), (3, false), (3, true), (4, false), (4, true), (5, false)];
 
 fn timing() -> Timing {
-    Timing { forget_after_ms: 5_000, daemon_absent_max_ms: 6_000, ..Timing::default() }
+    Timing { forget_after_ms: 5_000, daemon_absent_timeout_ms: 6_000, ..Timing::default() }
 }
 
 fn mail_scope() -> LeaseScope {
@@ -306,7 +306,7 @@ impl World {
             self.machines.values_mut().filter(|it| it.side == side).filter_map(|it| it.guard.as_mut())
         {
             let grant = lead.ledger.grant(state, &guard.request(now_ns), now_ns, 0);
-            let actions = guard.granted(now_ns, now_ns, &grant);
+            let actions = guard.handle_grant(now_ns, now_ns, &grant);
             obey(guard, actions);
         }
     }
@@ -385,7 +385,7 @@ impl World {
             if !reached.contains(&node) {
                 continue;
             }
-            guard.daemon_answered(now_ns);
+            guard.record_daemon_response(now_ns);
             match self.at(node).lead.take() {
                 Some(mut lead) => self.at(node).lead = self.lead(node, &mut lead, &reached)?.then_some(lead),
                 None => self.stand_for_election(node, reached),
@@ -419,7 +419,7 @@ impl World {
 fn obey(guard: &mut Holder, actions: Vec<HolderAction>) {
     for action in actions {
         if let HolderAction::Fence { right, epoch, .. } = action {
-            guard.fenced(&right, epoch);
+            guard.record_fenced(&right, epoch);
         }
     }
 }

@@ -50,7 +50,7 @@ fn of_two_radiators_the_active_one_votes() {
         active: Some(2),
         phase: thermidor_model::state::Phase::Run,
         since_ms: 0,
-        wish: None,
+        requested_move: None,
         moved_ms: vec![],
         avoid: Default::default(),
         moving: None,

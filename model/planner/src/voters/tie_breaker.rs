@@ -119,8 +119,8 @@ fn able_pair(state: &State, observed: &Observed, timing: &Timing) -> Result<[Nod
         if !state.may_claim(node) {
             return Err(Unarmed::LacksData(node));
         }
-        if let Some(TieReport { reaches_place: false, trouble: Some(trouble), .. }) = report(observed, node) {
-            return Err(Unarmed::PlaceUnreachable { node, trouble: trouble.clone() });
+        if let Some(TieReport { reaches_place: false, error: Some(trouble), .. }) = report(observed, node) {
+            return Err(Unarmed::PlaceUnreachable { node, error: trouble.clone() });
         }
     }
     if observed.is_upgrading { Err(Unarmed::Upgrading) } else { Ok(pair) }
@@ -130,8 +130,9 @@ fn able_pair(state: &State, observed: &Observed, timing: &Timing) -> Result<[Nod
 fn usable_round<'a>(state: &'a State, observed: &Observed, timing: &Timing) -> Option<&'a Round> {
     let round = state.tie_round.as_ref()?;
     let pair = able_pair(state, observed, timing).ok()?;
-    let is_spent =
-        pair.iter().any(|node| report(observed, *node).is_some_and(|it| it.has_spent == Some(round.number)));
+    let is_spent = pair
+        .iter()
+        .any(|node| report(observed, *node).is_some_and(|it| it.spent_round == Some(round.number)));
     let has_same_pair = radiators_of(round).iter().all(|node| pair.contains(node));
     (!is_spent && has_same_pair && state.tie_place().as_ref() == Some(&round.place)).then_some(round)
 }

@@ -20,8 +20,8 @@ fn comment_out(state: &mut State) {
 /// A recovered home in which mail waits for its data.
 fn waiting_home() -> State {
     let mut state = serving_home(3, 1);
-    let wish = RestoreOptions::default();
-    done(&mut state, Command::Restore { service: mail(), order: RestoreOrder::Begin { wish } });
+    let options = RestoreOptions::default();
+    done(&mut state, Command::Restore { service: mail(), order: RestoreOrder::Begin { options } });
     state.restores.get_mut(&mail()).unwrap().stage = RestoreStage::Filling { held: true };
     state
 }
@@ -73,9 +73,9 @@ fn a_service_that_waits_for_its_restore_still_waits_when_it_returns() {
 fn comment_out_after_a_start(state: &mut State) {
     let sets = [(box_volume(), state.volumes[&box_volume()].set_version)].into();
     let epoch_was = state.services[&mail()].epoch;
-    let why = thermidor_model::command::ActivationReason::Start;
+    let cause = thermidor_model::command::ActivationReason::Start;
     let reason = StartReason::Requested;
-    done(state, Command::Activate { service: mail(), epoch_was, to: 1, sets, why, reason });
+    done(state, Command::Activate { service: mail(), epoch_was, to: 1, sets, cause, reason });
     comment_out(state);
 }
 

@@ -248,7 +248,7 @@ fn when_one_part_after_another_fails_the_limits_hold_and_the_room_does_not_freez
 
     let day = |rig: &mut Rig<'static>, what: &str, fault: fn(&mut Inputs<'_>)| {
         for _ in 0..1440 {
-            let limit_w = if night.holds(rig.inputs.minute_of_day) { 60.0 } else { 400.0 };
+            let limit_w = if night.contains(rig.inputs.minute_of_day) { 60.0 } else { 400.0 };
             rig.minute(fault);
             assert!(rig.inputs.computer_w <= limit_w && rig.heat_w() <= 1300.0, "{what}: {:?}", rig.decision);
             assert!((FROST_C..=30.0).contains(&rig.room.temperature_c), "{what}: {:?}", rig.room);

@@ -83,11 +83,11 @@ impl Watchers {
     fn poll_peers(&mut self, me: NodeId, alive: &[NodeId]) {
         let is_reached = |to: &NodeId| alive.contains(to) && !self.cut.contains(&(me.min(*to), me.max(*to)));
         let respond = |to: NodeId| (to, Some(self.watches[&to].news(self.clock_ms(to))));
-        let reached = HeaterWatch::to_ask(&self.state, me).into_iter().filter(is_reached);
+        let reached = HeaterWatch::peers_to_poll(&self.state, me).into_iter().filter(is_reached);
         let responses = reached.map(respond).collect();
 
         let at_ms = self.clock_ms(me);
-        self.watches.get_mut(&me).unwrap().hear(&self.state, at_ms, responses);
+        self.watches.get_mut(&me).unwrap().receive_round(&self.state, at_ms, responses);
     }
 
     fn do_duties(&mut self, me: NodeId, actions: &mut Vec<Action>) {
@@ -97,7 +97,7 @@ impl Watchers {
 
         if self.reach_the_plug.contains(&me) {
             for id in duties.switch_off {
-                watch.note_off(id, at_ms);
+                watch.record_off(id, at_ms);
                 actions.push(Action::Off(me));
             }
         }
@@ -106,7 +106,7 @@ impl Watchers {
             let fact = Fact::from(event);
             let is_mail = fact.weight() == Weight::Mail;
             let is_direct = is_direct_all_clear || (is_mail && !self.has_majority);
-            watch.note_announced(id, at_ms, notice, is_direct);
+            watch.record_announced(id, at_ms, notice, is_direct);
             if is_direct {
                 actions.push(SentDirectly(me, notice));
             } else if is_mail {
@@ -206,7 +206,7 @@ fn a_room_that_filler_heats_is_told_of_later_and_one_that_nothing_heats_never() 
     assert_eq!(home.run(300, &[2, 3]), []);
     assert_eq!(home.run(3600, &[2, 3]), [Mailed(2, Cold)]);
     home.state.declared.as_mut().unwrap().spec.heating.filler.clear();
-    assert!(HeaterWatch::to_ask(&home.state, 2).is_empty() && home.silent_heaters().is_empty());
+    assert!(HeaterWatch::peers_to_poll(&home.state, 2).is_empty() && home.silent_heaters().is_empty());
 }
 
 #[test]

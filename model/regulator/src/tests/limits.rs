@@ -48,7 +48,7 @@ proptest! {
             let now = regulator.step(&inputs);
 
             prop_assert!(0.0 <= now.computer_w && now.computer_w <= now.limit_w && now.limit_w <= limit_w.min(500.0));
-            prop_assert!(!night.holds(minute_of_day) || now.limit_w <= quiet_w);
+            prop_assert!(!night.contains(minute_of_day) || now.limit_w <= quiet_w);
             prop_assert!(case_c.is_some_and(f64::is_finite) || now.limit_w <= 50.0);
             prop_assert!(!inputs.chip_hot || now.limit_w == 0.0);
             prop_assert!(!now.element_on || now.limit_w.max(inputs.computer_w) + 1000.0 <= socket_w);

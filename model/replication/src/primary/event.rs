@@ -1,6 +1,6 @@
 //! The primary's events and effects.
 
-use super::super::chunks::{PieceHashes, Pieces};
+use super::super::chunks::{ChunkHashes, Chunks};
 use super::super::local_image::{LocalEffect, LocalEvent};
 use super::super::messages::{Frame, Op};
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,7 +59,7 @@ pub enum PrimaryEvent {
         replica: NodeId,
         session: u64,
         /// By extent, the chunks whose local hash differs from the given one. Equal extents may be left out.
-        differing: BTreeMap<u64, Pieces>,
+        differing: BTreeMap<u64, Chunks>,
     },
     /// The volume's record, each time the local Raft node applies a change of it.
     Config(Volume),
@@ -141,8 +141,7 @@ pub enum PrimaryEffect {
     Close {
         replica: NodeId,
         session: u64,
-        #[deprecated = "why=>reason"]
-        why: String,
+        reason: String,
     },
     /// Compare these extents with the local image, as it was at any time since the `AskHashes` for them. Answered by
     /// [`PrimaryEvent::Compared`].
@@ -150,7 +149,7 @@ pub enum PrimaryEffect {
         replica: NodeId,
         session: u64,
         /// Extents, with the replica's hashes of each.
-        hashes: Vec<(u64, PieceHashes)>,
+        hashes: Vec<(u64, ChunkHashes)>,
     },
     /// Read this extent of the local image. Answered by [`PrimaryEvent::Fetched`].
     ReadExtent {
@@ -170,8 +169,7 @@ pub enum PrimaryEffect {
     Propose(Command),
     /// Sent once: from now on every request gets EIO. Close the sessions, stop the service here, ask for a failover.
     Fenced {
-        #[deprecated = "why=>reason"]
-        why: String,
+        reason: String,
     },
     /// Answers [`PrimaryEvent::Detach`]: everything is durable on every member of the in-sync set. From now on every
     /// request gets EIO, as after [`PrimaryEffect::Fenced`]. Close the sessions and release the lease.

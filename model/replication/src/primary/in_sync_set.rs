@@ -93,7 +93,7 @@ impl Primary {
         };
 
         if !done {
-            self.propose_after_ms = self.now_ms + self.limits.propose_again_ms;
+            self.propose_after_ms = self.now_ms + self.limits.propose_retry_delay_ms;
         } else if self.config.set_version == proposed.set_was {
             let before = self.config.in_sync.clone();
             if proposed.join {

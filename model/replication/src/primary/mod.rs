@@ -484,7 +484,7 @@ impl Primary {
             self.fenced = true;
             self.paused_since_ms = None;
             self.local.drop_queued();
-            self.out.push(PrimaryEffect::Fenced { why: reason });
+            self.out.push(PrimaryEffect::Fenced { reason });
         }
     }
 

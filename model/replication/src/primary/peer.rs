@@ -1,7 +1,7 @@
 //! What the primary knows of one secondary, and the stream to it.
 
 use super::super::checkpoint::Checkpoint;
-use super::super::chunks::Pieces;
+use super::super::chunks::Chunks;
 use super::pause::RECONNECT_MS;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use thermidor_model::name::ReplicaId;
@@ -98,7 +98,7 @@ pub(super) struct Stream {
     pub copying_bytes: u64,
     pub frames_acked: u64,
     /// The chunks to copy, by extent.
-    pub dirty: BTreeMap<u64, Pieces>,
+    pub dirty: BTreeMap<u64, Chunks>,
     /// Extents to compare, and to copy if they differ.
     pub unknown: BTreeSet<u64>,
     /// All extents from here on have to be compared.
@@ -141,7 +141,7 @@ impl Stream {
 
     /// Schedules these extents to be copied completely.
     pub fn copy_whole(&mut self, extents: impl IntoIterator<Item = u64>) {
-        self.dirty.extend(extents.into_iter().map(|extent| (extent, Pieces::ALL)));
+        self.dirty.extend(extents.into_iter().map(|extent| (extent, Chunks::ALL)));
     }
 
     /// The lowest extent that the replica may lack.

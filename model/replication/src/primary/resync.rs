@@ -2,7 +2,7 @@
 //! extents. The device can be written meanwhile.
 
 use super::super::checkpoint::{Checkpoint, CheckpointStep};
-use super::super::chunks::Pieces;
+use super::super::chunks::Chunks;
 use super::super::messages::{Extents, Frame, ImageHeader, ImageHistory, Op, SessionRefusal};
 use super::peer::{Peer, Stream};
 use super::{IDLE_MS, Primary, PrimaryEffect, TAIL};
@@ -41,7 +41,7 @@ impl Primary {
         peer.stream = None;
         peer.joining = false;
         if let Some(session) = peer.session.take() {
-            self.out.push(PrimaryEffect::Close { replica: node, session, why: reason.into() });
+            self.out.push(PrimaryEffect::Close { replica: node, session, reason: reason.into() });
         }
     }
 
@@ -50,7 +50,7 @@ impl Primary {
             self.out.push(PrimaryEffect::Close {
                 replica: node,
                 session,
-                why: "no session is needed".into(),
+                reason: "no session is needed".into(),
             });
             return;
         }
@@ -353,7 +353,7 @@ impl Primary {
         if op.extents().all(|extent| stream.lacks(extent)) {
             if self.rules.copy_written_pieces {
                 for (extent, chunks) in stream.dirty.range_mut(op.extents()) {
-                    *chunks |= Pieces::changed_by(&op, *extent);
+                    *chunks |= Chunks::changed_by(&op, *extent);
                 }
             }
             return;
@@ -377,7 +377,7 @@ impl Primary {
         self.send(node, session, Frame::Op { seq, op });
     }
 
-    pub(super) fn handle_compared(&mut self, node: NodeId, session: u64, differing: &BTreeMap<u64, Pieces>) {
+    pub(super) fn handle_compared(&mut self, node: NodeId, session: u64, differing: &BTreeMap<u64, Chunks>) {
         let last_change = &self.last_change;
         let Some(peer) = self.peers.get_mut(&node) else { return };
         let Some(stream) = peer.stream_of(session) else { return };
@@ -387,8 +387,8 @@ impl Primary {
         for extent in asked {
             let is_changed = last_change.get(&extent).is_some_and(|last| *last > seq);
             let chunks =
-                if is_changed { Pieces::ALL } else { differing.get(&extent).copied().unwrap_or_default() };
-            if chunks != Pieces::NONE {
+                if is_changed { Chunks::ALL } else { differing.get(&extent).copied().unwrap_or_default() };
+            if chunks != Chunks::NONE {
                 *stream.dirty.entry(extent).or_default() |= chunks;
             }
         }
@@ -433,8 +433,8 @@ impl Primary {
             && let Some(extent) = next()
         {
             if self.local.has_unstored_change(extent) {
-                stream.dirty.insert(extent, Pieces::ALL);
-            } else if stream.dirty.get(&extent) != Some(&Pieces::ALL) {
+                stream.dirty.insert(extent, Chunks::ALL);
+            } else if stream.dirty.get(&extent) != Some(&Chunks::ALL) {
                 requested.insert(extent);
             }
         }

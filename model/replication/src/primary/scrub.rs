@@ -101,7 +101,8 @@ impl Scrub {
 
     /// Whether a pass does more than to scrub an extent from time to time.
     pub fn needs_ticks(&self) -> bool {
-        self.record.running && (self.record.asked || self.mark_cleanup.is_some() || !self.suspects.is_empty())
+        self.record.running
+            && (self.record.is_requested || self.mark_cleanup.is_some() || !self.suspects.is_empty())
     }
 
     pub fn awaits_answers(&self) -> bool {
@@ -164,7 +165,7 @@ impl Primary {
     /// Begins a pass that a person has asked for, unless such a pass is running already.
     pub(super) fn scrub_now(&mut self) {
         let record = &self.scrub.record;
-        if self.scrub.pace.is_some() && !(record.running && record.asked) {
+        if self.scrub.pace.is_some() && !(record.running && record.is_requested) {
             self.begin_pass(true);
         }
     }
@@ -182,7 +183,7 @@ impl Primary {
         let record = &mut self.scrub.record;
         record.pass += 1;
         record.running = true;
-        record.asked = asked;
+        record.is_requested = asked;
         record.next = 0;
         record.extents = extents;
         record.began_ms = began_ms;
@@ -243,7 +244,7 @@ impl Primary {
         let now_ms = self.wall_ms();
         // A beginning in the future means that a clock was wrong.
         let due = record.pass == 0
-            || now_ms >= record.began_ms.saturating_add(pace.pass_every_ms)
+            || now_ms >= record.began_ms.saturating_add(pace.pass_interval_ms)
             || record.began_ms > now_ms;
         if !record.running && due {
             if record.pass == 0 {
@@ -293,8 +294,8 @@ impl Primary {
         if scrub.record.next >= scrub.record.extents || scrub.held.is_some() {
             return false;
         }
-        if scrub.record.asked {
-            return scrub.in_flight.len() < pace.at_once;
+        if scrub.record.is_requested {
+            return scrub.in_flight.len() < pace.concurrency;
         }
         scrub.in_flight.is_empty() && self.next_scrub_ms().is_some_and(|due_ms| self.now_ms >= due_ms)
     }
@@ -419,7 +420,7 @@ impl Primary {
         self.scrub.suspects.remove(&extent);
         self.scrub.distrusted.take_if(|it| *it == extent);
         self.scrub.held = self.scrub.held.filter(|held| *held != extent);
-        self.scrub.record.note_finding(extent, finding);
+        self.scrub.record.record_finding(extent, finding);
         self.record_progress();
     }
 
@@ -544,7 +545,7 @@ impl Primary {
         if let Some(Suspect { at_ms, wrong, .. }) = &suspect {
             self.scrub.own_repairs += u64::from(wrong.contains(&self.me));
             let wrong = wrong.iter().copied().collect();
-            self.scrub.record.note_repair(Repair { at_ms: *at_ms, extent, wrong });
+            self.scrub.record.record_repair(Repair { at_ms: *at_ms, extent, wrong });
             // Its mark has to go before it is scrubbed once more, to be sealed.
             self.scrub.mark_cleanup =
                 Some(MarkCleanup { since_ms: self.now_ms, flush: None, is_announced: false });
@@ -565,11 +566,11 @@ impl Primary {
             let ended_ms = self.wall_ms();
             let record = &mut self.scrub.record;
             record.running = false;
-            record.asked = false;
+            record.is_requested = false;
             record.ended_ms = ended_ms;
             self.record_progress();
-        } else if record.next >= scrub.recorded_next + pace.note_extents
-            || record.next > scrub.recorded_next && self.now_ms >= scrub.recorded_ms + pace.note_ms
+        } else if record.next >= scrub.recorded_next + pace.record_after_extents
+            || record.next > scrub.recorded_next && self.now_ms >= scrub.recorded_ms + pace.record_interval_ms
         {
             self.record_progress();
         }

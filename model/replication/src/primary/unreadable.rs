@@ -25,7 +25,7 @@ impl Primary {
             let groups = if others.is_empty() { vec![] } else { vec![others] };
             let finding =
                 Finding { at_ms: self.wall_ms(), groups, unreadable: vec![self.me], undecided: true };
-            self.scrub.record.note_finding(extent, finding);
+            self.scrub.record.record_finding(extent, finding);
             self.record_progress();
         }
     }

@@ -3,7 +3,7 @@
 mod scrub;
 
 use super::checkpoint::Checkpoint;
-use super::chunks::PieceHashes;
+use super::chunks::ChunkHashes;
 use super::local_image::{LocalEffect, LocalEvent, LocalImage, UNKNOWN};
 use super::messages::{Extents, Frame, Image, ImageHeader, Op, OpKind, SessionRefusal, WIRE_VERSION};
 use super::{Limits, Rules};
@@ -28,7 +28,7 @@ pub enum SecondaryEvent {
     /// Answers [`SecondaryEffect::Hash`].
     Hashed {
         session: u64,
-        hashes: Vec<(u64, PieceHashes)>,
+        hashes: Vec<(u64, ChunkHashes)>,
     },
     /// The disk had space for an image of this size when it was last checked.
     Room {
@@ -55,8 +55,7 @@ pub enum SecondaryEffect {
     Close {
         session: u64,
         /// The reason, if the session was refused.
-        #[deprecated = "why=>reason"]
-        why: Option<SessionRefusal>,
+        reason: Option<SessionRefusal>,
     },
     /// Sent once: the disk failed, and the image is marked as failed if that was still possible.
     Failed {
@@ -165,7 +164,7 @@ impl Secondary {
     /// Ends the session, so that [`Secondary::is_idle`] becomes true, for a change of roles.
     pub fn retire(&mut self) -> Vec<SecondaryEffect> {
         if let Some(session) = self.session.take() {
-            self.out.push(SecondaryEffect::Close { session: session.id, why: None });
+            self.out.push(SecondaryEffect::Close { session: session.id, reason: None });
         }
         self.local.drop_queued();
         if self.local.has_needless_marks() {
@@ -213,7 +212,7 @@ impl Secondary {
 
     fn refuse(&mut self, session: u64, why: SessionRefusal) {
         self.out.push(SecondaryEffect::Send { session, frame: Frame::Refused(why.clone()) });
-        self.out.push(SecondaryEffect::Close { session, why: Some(why) });
+        self.out.push(SecondaryEffect::Close { session, reason: Some(why) });
         if self.session.as_ref().is_some_and(|s| s.id == session) {
             self.session = None;
             self.local.drop_queued();
@@ -232,7 +231,8 @@ impl Secondary {
     fn close_failed_session(&mut self, error: String) {
         if let Some(session) = self.session.take() {
             self.out.push(SecondaryEffect::Send { session: session.id, frame: Frame::Failed { error } });
-            self.out.push(SecondaryEffect::Close { session: session.id, why: Some(SessionRefusal::Failed) });
+            self.out
+                .push(SecondaryEffect::Close { session: session.id, reason: Some(SessionRefusal::Failed) });
         }
     }
 
@@ -299,7 +299,7 @@ impl Secondary {
 
     fn begin_session(&mut self, id: u64, epoch: u64, size_bytes: u64) {
         if let Some(old) = self.session.take() {
-            self.out.push(SecondaryEffect::Close { session: old.id, why: None });
+            self.out.push(SecondaryEffect::Close { session: old.id, reason: None });
         }
         self.local.drop_queued();
 

@@ -15,7 +15,7 @@ impl Secondary {
 
         let Some(session) = &mut self.session else { return };
         session.scrubbing.insert(handle, seq);
-        if self.rules.look_in_order {
+        if self.rules.scrub_in_order {
             self.local.scrub_extent(handle, extent);
         } else {
             self.out.push(SecondaryEffect::Local(LocalEffect::Scrub { id: handle, extent }));

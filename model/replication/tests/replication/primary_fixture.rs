@@ -6,8 +6,8 @@ use thermidor_model::name::{NodeId, ReplicaId, ServiceName, VolumeName};
 use thermidor_model::spec::OnDegraded;
 use thermidor_model::state::Volume;
 use thermidor_replication::{
-    CannotServe, DeviceOp, EXTENT_BYTES, Frame, Image, ImageHeader, Limits, LocalEffect, LocalEvent, Op,
-    OpKind, Pieces, Primary, PrimaryEffect, PrimaryEvent,
+    CannotServe, Chunks, DeviceOp, EXTENT_BYTES, Frame, Image, ImageHeader, Limits, LocalEffect, LocalEvent,
+    Op, OpKind, Primary, PrimaryEffect, PrimaryEvent,
 };
 
 pub const EPOCH: u64 = 5;
@@ -148,7 +148,7 @@ impl PrimaryFixture {
 
     /// Ends the comparison that is under way: these extents differ completely.
     pub fn differ_in(&mut self, node: NodeId, extents: impl IntoIterator<Item = u64>) {
-        let differing = extents.into_iter().map(|extent| (extent, Pieces::ALL)).collect();
+        let differing = extents.into_iter().map(|extent| (extent, Chunks::ALL)).collect();
         self.handle(PrimaryEvent::Compared { replica: node, session: node, differing });
     }
 
@@ -190,7 +190,7 @@ impl PrimaryFixture {
     pub fn fenced(&self) -> Option<String> {
         self.effects
             .iter()
-            .find_map(|e| if let PrimaryEffect::Fenced { why } = e { Some(why.clone()) } else { None })
+            .find_map(|e| if let PrimaryEffect::Fenced { reason } = e { Some(reason.clone()) } else { None })
     }
 
     pub fn copied(&self, node: NodeId) -> BTreeSet<u64> {

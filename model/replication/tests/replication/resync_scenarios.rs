@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use thermidor_model::NodeId;
 use thermidor_model::state::Volume;
 use thermidor_replication::{
-    Checkpoint, CheckpointStep, DeviceOp, EXTENT_BYTES, Frame, Image, LocalEffect, LocalEvent, Op, OpKind,
-    PIECE_BYTES, Pieces, PrimaryEffect, PrimaryEvent, ProposalResult, ResyncMode, Rules,
+    CHUNK_BYTES, Checkpoint, CheckpointStep, Chunks, DeviceOp, EXTENT_BYTES, Frame, Image, LocalEffect,
+    LocalEvent, Op, OpKind, PrimaryEffect, PrimaryEvent, ProposalResult, ResyncMode, Rules,
 };
 
 /// Plays a replica that differs in these extents: everything that was written since it left.
@@ -395,7 +395,7 @@ fn only_the_pieces_that_differ_are_copied_and_adjacent_ones_together() {
     for piece in [1, 2, 15] {
         theirs[piece] = [1; 32];
     }
-    let differing = [(3, Pieces::differing(&[[0; 32]; 16], &theirs))].into();
+    let differing = [(3, Chunks::differing(&[[0; 32]; 16], &theirs))].into();
     bench.handle(PrimaryEvent::Compared { replica: 2, session: 2, differing });
 
     let place = |frame: Frame| match frame {
@@ -403,5 +403,5 @@ fn only_the_pieces_that_differ_are_copied_and_adjacent_ones_together() {
         _ => None,
     };
     let copies: Vec<_> = bench.sent(2).into_iter().filter_map(place).collect();
-    assert_eq!(copies, [(PIECE_BYTES, 2 * PIECE_BYTES), (15 * PIECE_BYTES, PIECE_BYTES)]);
+    assert_eq!(copies, [(CHUNK_BYTES, 2 * CHUNK_BYTES), (15 * CHUNK_BYTES, CHUNK_BYTES)]);
 }

@@ -112,7 +112,7 @@ fn whole_extent(extent: u64) -> Op {
 #[test]
 fn all_members_scrub_an_extent_at_the_same_point_of_the_stream() {
     let mut bench = asked(&[1, 2, 3]);
-    assert_eq!(looks(&bench).len(), Pace::default().at_once);
+    assert_eq!(looks(&bench).len(), Pace::default().concurrency);
     let (seq, extent) = looks(&bench)[0];
     bench.write(extent);
     for node in [2, 3] {
@@ -336,7 +336,7 @@ fn scrub_progress_is_replicated_and_the_next_pass_starts_a_week_later() {
     bench.now_ms = 6 * 24 * 3600 * 1000;
     bench.handle(PrimaryEvent::Lease { until_ms: u64::MAX });
     assert!(looks(&bench).is_empty());
-    let later = ScrubRecord { began_ms: noted.began_ms - Pace::default().pass_every_ms, ..noted };
+    let later = ScrubRecord { began_ms: noted.began_ms - Pace::default().pass_interval_ms, ..noted };
     let mut bench = PrimaryFixture::try_new(config(&[1], &[1]), image(1, &[])).unwrap();
     go_on(&mut bench, later);
     bench.wait(1000);
@@ -522,12 +522,15 @@ fn first_pass(pace: Pace, extents: u64, used: u64, logs: bool) -> PassCost {
 #[test]
 fn a_full_volume_is_compared_within_the_week_while_an_app_logs() {
     // A hundredth of the week and of the volume leaves the intervals as they are.
-    let pace = Pace { pass_every_ms: Pace::default().pass_every_ms / 100, ..Pace::default() };
+    let pace = Pace { pass_interval_ms: Pace::default().pass_interval_ms / 100, ..Pace::default() };
     for gib in [200, 2048, 3840] {
         let extents = gib * 1024 / 100;
         let cost = first_pass(pace, extents, extents, true);
         println!("{gib} GiB take {} hours", cost.took_ms / 36_000);
-        assert!(cost.scrubs == extents && cost.took_ms < pace.pass_every_ms * 3 / 4, "{gib} GiB: {cost:?}");
+        assert!(
+            cost.scrubs == extents && cost.took_ms < pace.pass_interval_ms * 3 / 4,
+            "{gib} GiB: {cost:?}"
+        );
     }
 }
 

@@ -52,23 +52,23 @@ fn refused(outcome: Outcome, text: &str) {
 #[test]
 fn a_whole_restore_follows_an_undecided_one_which_is_back_if_it_ends_early() {
     let mut state = serving_home(3, 1);
-    order(&mut state, RestoreOrder::Begin { wish: options(None) });
+    order(&mut state, RestoreOrder::Begin { options: options(None) });
     finish_stage(&mut state, 1, false);
     finish_stage(&mut state, 1, true);
     let before = state.clone();
 
-    for end in [RestoreOrder::Cancel, RestoreOrder::Impossible { number: 5, why: missing_snapshot() }] {
+    for end in [RestoreOrder::Cancel, RestoreOrder::Impossible { number: 5, reason: missing_snapshot() }] {
         for _ in 0..2 {
-            assert_eq!(order(&mut state, RestoreOrder::Begin { wish: options(None) }), Outcome::Done);
+            assert_eq!(order(&mut state, RestoreOrder::Begin { options: options(None) }), Outcome::Done);
         }
-        refused(order(&mut state, RestoreOrder::Begin { wish: options(Some("box/a")) }), "--keep");
+        refused(order(&mut state, RestoreOrder::Begin { options: options(Some("box/a")) }), "--keep");
         assert!(state.restore_since(&before, &mail()).is_some());
         assert_eq!(order(&mut state, end), Outcome::Done);
         assert_eq!(state.restores, before.restores);
         assert_eq!(state.restore_since(&before, &mail()), None);
     }
 
-    order(&mut state, RestoreOrder::Begin { wish: options(None) });
+    order(&mut state, RestoreOrder::Begin { options: options(None) });
     finish_stage(&mut state, 6, false);
     finish_stage(&mut state, 6, true);
     let second = state.restore_since(&before, &mail()).unwrap();
@@ -78,19 +78,19 @@ fn a_whole_restore_follows_an_undecided_one_which_is_back_if_it_ends_early() {
 #[test]
 fn a_restore_fetches_swaps_and_waits_for_a_persons_decision() {
     let mut state = serving_home(3, 1);
-    order(&mut state, RestoreOrder::Begin { wish: options(None) });
+    order(&mut state, RestoreOrder::Begin { options: options(None) });
     assert_eq!(state.blocked_by_restore(&mail()), None, "the service runs while the files are brought");
 
     finish_stage(&mut state, 1, false);
     assert_eq!(stage(&state), Some(RestoreStage::Swapping));
     assert!(state.blocked_by_restore(&mail()).is_some());
     refused(order(&mut state, RestoreOrder::Cancel), "no longer be cancelled");
-    refused(order(&mut state, RestoreOrder::Begin { wish: options(None) }), "under way");
+    refused(order(&mut state, RestoreOrder::Begin { options: options(None) }), "under way");
     refused(order(&mut state, RestoreOrder::Keep), "under way");
 
     finish_stage(&mut state, 1, true);
     assert_eq!((stage(&state), state.blocked_by_restore(&mail())), (Some(RestoreStage::Swapped), None));
-    refused(order(&mut state, RestoreOrder::Begin { wish: options(Some("box/a")) }), "--keep");
+    refused(order(&mut state, RestoreOrder::Begin { options: options(Some("box/a")) }), "--keep");
 
     order(&mut state, RestoreOrder::Undo);
     assert!(state.blocked_by_restore(&mail()).is_some());
@@ -103,14 +103,14 @@ fn a_restore_fetches_swaps_and_waits_for_a_persons_decision() {
     finish_stage(&mut state, 1, false);
     assert_eq!(stage(&state), None);
 
-    order(&mut state, RestoreOrder::Begin { wish: options(None) });
+    order(&mut state, RestoreOrder::Begin { options: options(None) });
     assert_eq!(state.restores[&mail()].number, 2);
 }
 
 #[test]
 fn each_undo_says_which_files_are_in_use_and_which_would_be_deleted() {
     let mut state = serving_home(3, 1);
-    order(&mut state, RestoreOrder::Begin { wish: options(None) });
+    order(&mut state, RestoreOrder::Begin { options: options(None) });
     finish_stage(&mut state, 1, false);
     finish_stage(&mut state, 1, true);
     for (turn, awaited, text) in [
@@ -126,14 +126,14 @@ fn each_undo_says_which_files_are_in_use_and_which_would_be_deleted() {
         finish_stage(&mut state, 1, true);
         assert_eq!(*last_fact(&state), RestoreEvent::Undone { service: mail(), number: 1, turn }.into());
         assert_eq!(last_fact(&state).weight(), Weight::Mail);
-        refused(order(&mut state, RestoreOrder::Begin { wish: options(Some("box/a")) }), text);
+        refused(order(&mut state, RestoreOrder::Begin { options: options(Some("box/a")) }), text);
     }
 }
 
 #[test]
 fn the_end_of_a_restore_names_its_friend_and_date() {
     let mut state = serving_home(3, 1);
-    order(&mut state, RestoreOrder::Begin { wish: options(Some("box/marie")) });
+    order(&mut state, RestoreOrder::Begin { options: options(Some("box/marie")) });
     let friend = "alice".parse().unwrap();
     let snapshot = "0123abcd".into();
     let source =
@@ -154,19 +154,19 @@ fn a_restore_that_has_changed_nothing_can_be_cancelled_or_replaced() {
     refused(order(&mut state, RestoreOrder::Cancel), "no restore");
     refused(order(&mut state, RestoreOrder::Undo), "no files from before");
 
-    order(&mut state, RestoreOrder::Begin { wish: options(None) });
+    order(&mut state, RestoreOrder::Begin { options: options(None) });
     order(
         &mut state,
-        RestoreOrder::Trouble {
+        RestoreOrder::Stalled {
             number: 1,
-            why: "alice does not answer".into(),
+            error: "alice does not answer".into(),
             never_kept: false,
             obstacle: None,
         },
     );
-    assert_eq!(state.restores[&mail()].trouble, "alice does not answer");
+    assert_eq!(state.restores[&mail()].error, "alice does not answer");
 
-    order(&mut state, RestoreOrder::Begin { wish: options(Some("box/marie")) });
+    order(&mut state, RestoreOrder::Begin { options: options(Some("box/marie")) });
     assert_eq!(state.restores[&mail()].number, 2);
     // A radiator that still works on the first restore is refused.
     let late = RestoreOrder::Done { number: 1, stage: RestoreStage::Filling { held: false }, earlier: false };
@@ -174,7 +174,7 @@ fn a_restore_that_has_changed_nothing_can_be_cancelled_or_replaced() {
     refused(
         order(
             &mut state,
-            RestoreOrder::Trouble { number: 1, why: "late".into(), never_kept: false, obstacle: None },
+            RestoreOrder::Stalled { number: 1, error: "late".into(), never_kept: false, obstacle: None },
         ),
         "over",
     );
@@ -186,13 +186,13 @@ fn a_restore_that_has_changed_nothing_can_be_cancelled_or_replaced() {
 #[test]
 fn an_impossible_restore_ends_and_its_reason_stays_until_the_next_one() {
     let mut state = serving_home(3, 1);
-    let impossible = |number| RestoreOrder::Impossible { number, why: missing_snapshot() };
-    order(&mut state, RestoreOrder::Begin { wish: options(Some("box/x")) });
+    let impossible = |number| RestoreOrder::Impossible { number, reason: missing_snapshot() };
+    order(&mut state, RestoreOrder::Begin { options: options(Some("box/x")) });
     refused(order(&mut state, impossible(7)), "is over");
     order(&mut state, impossible(1));
 
     assert_eq!((stage(&state), state.impossible_restore(&mail())), (None, Some(&missing_snapshot())));
-    order(&mut state, RestoreOrder::Begin { wish: options(None) });
+    order(&mut state, RestoreOrder::Begin { options: options(None) });
     assert_eq!(state.impossible_restore(&mail()), None);
     finish_stage(&mut state, 2, false);
     refused(order(&mut state, impossible(2)), "another stage");
@@ -204,7 +204,7 @@ fn backups_go_on_until_files_are_exchanged_and_are_marked_with_the_first_restore
     let mut state = serving_home(3, 2);
     let subject = crate::backup::Subject::Service(mail());
     let mark_after = |path| {
-        order(&mut state, RestoreOrder::Begin { wish: options(path) });
+        order(&mut state, RestoreOrder::Begin { options: options(path) });
         assert!(!state.pauses_backups(&mail()));
         state.next_backup_order(&subject).restore
     };
@@ -226,7 +226,7 @@ fn backups_go_on_until_files_are_exchanged_and_are_marked_with_the_first_restore
 #[test]
 fn a_merge_never_stops_the_service() {
     let mut state = serving_home(3, 1);
-    order(&mut state, RestoreOrder::Begin { wish: options(Some("box/marie")) });
+    order(&mut state, RestoreOrder::Begin { options: options(Some("box/marie")) });
     for expected in [RestoreStage::Merging, RestoreStage::Cleaning] {
         finish_stage(&mut state, 1, false);
         assert_eq!((stage(&state), state.blocked_by_restore(&mail())), (Some(expected), None));
@@ -238,11 +238,11 @@ fn a_merge_never_stops_the_service() {
 #[test]
 fn a_recovered_service_waits_for_its_restore_and_starts_empty_after_a_cancel() {
     let mut state = serving_home(3, 1);
-    order(&mut state, RestoreOrder::Begin { wish: options(None) });
+    order(&mut state, RestoreOrder::Begin { options: options(None) });
     state.restores.get_mut(&mail()).unwrap().stage = RestoreStage::Filling { held: true };
-    refused(order(&mut state, RestoreOrder::Begin { wish: options(Some("box/x")) }), "no data yet");
+    refused(order(&mut state, RestoreOrder::Begin { options: options(Some("box/x")) }), "no data yet");
     let other = RestoreOptions { snapshot: Some("0123abcd".into()), ..options(None) };
-    order(&mut state, RestoreOrder::Begin { wish: other });
+    order(&mut state, RestoreOrder::Begin { options: other });
     assert!(state.blocked_by_restore(&mail()).is_some(), "another snapshot, and still held");
 
     let mut filled = state.clone();
@@ -258,7 +258,7 @@ fn a_recovered_service_waits_for_its_restore_and_starts_empty_after_a_cancel() {
 /// Returns a home that was recovered at 900 000, with a service that waits for its data.
 fn held() -> State {
     let mut state = serving_home(3, 1);
-    order(&mut state, RestoreOrder::Begin { wish: options(None) });
+    order(&mut state, RestoreOrder::Begin { options: options(None) });
     let restore = state.restores.get_mut(&mail()).unwrap();
     restore.stage = RestoreStage::Filling { held: true };
     restore.begun_ms = 900_000;
@@ -285,7 +285,7 @@ fn remove_and_declare_again(state: &mut State) {
 #[test]
 fn restores_use_backups_from_before_the_loss_until_everything_is_restored() {
     let mut state = held();
-    order(&mut state, RestoreOrder::Begin { wish: options(None) });
+    order(&mut state, RestoreOrder::Begin { options: options(None) });
     assert_eq!(state.restores[&mail()].begun_ms, 900_000, "nothing was backed up since then");
     order(&mut state, RestoreOrder::Cancel);
     assert_eq!(state.unrestored_since(&mail()), Some(900_000));
@@ -293,13 +293,13 @@ fn restores_use_backups_from_before_the_loss_until_everything_is_restored() {
     assert_eq!(state.unrestored_since(&mail()), Some(900_000));
 
     // Restoring one folder does not restore everything.
-    order(&mut state, RestoreOrder::Begin { wish: options(Some("box/marie")) });
+    order(&mut state, RestoreOrder::Begin { options: options(Some("box/marie")) });
     for _ in 0..3 {
         finish_stage(&mut state, 3, false);
     }
     assert_eq!((stage(&state), state.unrestored_since(&mail())), (None, Some(900_000)));
 
-    order(&mut state, RestoreOrder::Begin { wish: options(None) });
+    order(&mut state, RestoreOrder::Begin { options: options(None) });
     finish_stage(&mut state, 4, false);
     finish_stage(&mut state, 4, true);
     assert_eq!((stage(&state), state.unrestored_since(&mail())), (Some(RestoreStage::Swapped), None));
@@ -327,7 +327,7 @@ fn a_service_that_returns_to_home_yaml_continues_its_restore() {
     assert!(state.blocked_by_restore(&mail()).is_some(), "its data are not here yet");
 
     let mut state = serving_home(3, 1);
-    order(&mut state, RestoreOrder::Begin { wish: options(None) });
+    order(&mut state, RestoreOrder::Begin { options: options(None) });
     let mut begun = state.clone();
     remove_and_declare_again(&mut begun);
     assert_eq!(stage(&begun), None, "it had changed nothing");
@@ -337,12 +337,12 @@ fn a_service_that_returns_to_home_yaml_continues_its_restore() {
     assert!(state.blocked_by_restore(&mail()).is_some(), "its files are half moved");
 
     finish_stage(&mut state, 1, true);
-    refused(order(&mut state, RestoreOrder::Begin { wish: options(Some("box/a")) }), "--keep");
+    refused(order(&mut state, RestoreOrder::Begin { options: options(Some("box/a")) }), "--keep");
     // The files that were replaced are still there, and nobody has decided what to do with them.
     remove_and_declare_again(&mut state);
-    refused(order(&mut state, RestoreOrder::Begin { wish: options(Some("box/marie")) }), "--keep");
+    refused(order(&mut state, RestoreOrder::Begin { options: options(Some("box/marie")) }), "--keep");
 
-    order(&mut state, RestoreOrder::Begin { wish: options(None) });
+    order(&mut state, RestoreOrder::Begin { options: options(None) });
     remove_and_declare_again(&mut state);
     assert_eq!(stage(&state), Some(RestoreStage::Swapped), "only the second restore is dropped");
     refused(order(&mut state, RestoreOrder::Cancel), "--undo");
@@ -364,7 +364,7 @@ fn mail_is_fully_restored_once_all_earlier_mailboxes_were_merged() {
 
     for (path, is_since) in [("box/boxes/marie", false), (&all, true), (&all, false)] {
         assert_eq!(state.unrestored_since(&mail()), Some(900_000));
-        order(&mut state, RestoreOrder::Begin { wish: options(Some(path)) });
+        order(&mut state, RestoreOrder::Begin { options: options(Some(path)) });
         let number = state.restores[&mail()].number;
         finish_stage(&mut state, number, is_since);
         assert_eq!(state.unrestored_since(&mail()), Some(900_000), "it is not there yet");
@@ -379,7 +379,7 @@ fn mail_is_fully_restored_once_all_earlier_mailboxes_were_merged() {
 fn a_backup_made_after_the_loss_does_not_count_as_earlier_data() {
     let mut state = held();
     order(&mut state, RestoreOrder::Cancel);
-    order(&mut state, RestoreOrder::Begin { wish: options(None) });
+    order(&mut state, RestoreOrder::Begin { options: options(None) });
     finish_stage(&mut state, 2, true);
     finish_stage(&mut state, 2, true);
     order(&mut state, RestoreOrder::Keep);
@@ -390,8 +390,8 @@ fn a_backup_made_after_the_loss_does_not_count_as_earlier_data() {
 #[test]
 fn a_service_that_was_never_backed_up_does_not_wait_for_a_restore() {
     let mut state = held();
-    let why = "nobody keeps it".to_owned();
-    order(&mut state, RestoreOrder::Trouble { number: 1, why, never_kept: true, obstacle: None });
+    let error = "nobody keeps it".to_owned();
+    order(&mut state, RestoreOrder::Stalled { number: 1, error, never_kept: true, obstacle: None });
     order(&mut state, RestoreOrder::Cancel);
     assert!(state.unrestored.is_empty() && state.blocked_by_restore(&mail()).is_none());
     assert_eq!(*last_fact(&state), step(RestoreStep::StartsEmpty { had_backups: false }));
@@ -400,7 +400,7 @@ fn a_service_that_was_never_backed_up_does_not_wait_for_a_restore() {
 #[test]
 fn a_restore_without_new_fields_is_stored_as_in_earlier_versions() {
     let mut state = serving_home(3, 1);
-    order(&mut state, RestoreOrder::Begin { wish: options(None) });
+    order(&mut state, RestoreOrder::Begin { options: options(None) });
     let text = serde_json::to_string(&state).unwrap();
     assert!(["never_kept", "is_since", "unrestored"].iter().all(|new| !text.contains(new)), "{text}");
     assert_eq!(serde_json::from_str::<State>(&text).unwrap(), state);
@@ -410,16 +410,16 @@ fn a_restore_without_new_fields_is_stored_as_in_earlier_versions() {
 fn a_restore_needs_a_declared_service_with_volumes() {
     let mut state = serving_home(3, 1);
     state.volumes.clear();
-    refused(order(&mut state, RestoreOrder::Begin { wish: options(None) }), "no volume");
+    refused(order(&mut state, RestoreOrder::Begin { options: options(None) }), "no volume");
     let service = ServiceName::new("lamp").unwrap();
-    let command = Command::Restore { service, order: RestoreOrder::Begin { wish: options(None) } };
+    let command = Command::Restore { service, order: RestoreOrder::Begin { options: options(None) } };
     refused(state.apply(&Proposal { at_ms: 1, command }), "no service lamp");
 }
 
 #[test]
 fn a_merge_can_be_cancelled() {
     let mut state = serving_home(3, 1);
-    order(&mut state, RestoreOrder::Begin { wish: options(Some("box/a")) });
+    order(&mut state, RestoreOrder::Begin { options: options(Some("box/a")) });
     finish_stage(&mut state, 1, false);
     assert_eq!(stage(&state), Some(RestoreStage::Merging));
     assert_eq!((order(&mut state, RestoreOrder::Cancel), stage(&state)), (Outcome::Done, None));

@@ -11,7 +11,7 @@ use crate::spec::{HomeSpec, PartName, ServiceSpec};
 use crate::state::{ImageVersion, State};
 use crate::update::{
     AppliedChange, FormerService, ImageChange, NoUpdate, TIMEOUT_DEFAULT_S, UPDATE_LIMIT_MAX_S, Update,
-    UpdateEnd, UpdateStage, UpdateWish, WAIT_DEFAULT_S, WHOLE_SERVICE,
+    UpdateEnd, UpdateOptions, UpdateStage, WAIT_DEFAULT_S, WHOLE_SERVICE,
 };
 use crate::update_cause::{UpdateCause, UpdateCauses};
 use crate::way_back::WayBack;
@@ -100,8 +100,7 @@ impl State {
     }
 
     /// Returns why a service would start with other images at once, without an update.
-    #[deprecated = "why_no_update=>no_update_reason"]
-    pub fn why_no_update(&self, name: &ServiceName, now: &ServiceSpec) -> Option<NoUpdate> {
+    pub fn no_update_reason(&self, name: &ServiceName, now: &ServiceSpec) -> Option<NoUpdate> {
         let was = self.spec()?.services.get(name)?;
         if was.recipe.is_some() || now.recipe.is_some() {
             Some(NoUpdate::Recipe)
@@ -172,7 +171,7 @@ impl State {
             }
 
             let Some(images) = images else { continue };
-            if self.why_no_update(name, now).is_some() {
+            if self.no_update_reason(name, now).is_some() {
                 // No snapshot fits the images that follow.
                 if let Some(update) = self.updates.get_mut(name) {
                     update.drop_ended_snapshots();
@@ -200,7 +199,7 @@ impl State {
         self.restores_begun += 1;
         let update = Update {
             number: self.restores_begun,
-            wish: UpdateWish {
+            options: UpdateOptions {
                 changes: BTreeMap::new(),
                 wait_s: WAIT_DEFAULT_S,
                 timeout_s: TIMEOUT_DEFAULT_S,
@@ -209,7 +208,7 @@ impl State {
             since_ms: at,
             snapshot: None,
             keeps_data: false,
-            why: UpdateCauses::default(),
+            causes: UpdateCauses::default(),
             applied: Some(AppliedChange { images, rolls_back, former: Some(Box::new(former)) }),
             undo: self.first_undo_record(name),
         };
@@ -294,7 +293,7 @@ impl State {
     fn end_applied_update(&mut self, name: &ServiceName, end: UpdateEnd, cause: UpdateCause) {
         let Some(update) = self.updates.get_mut(name).filter(|update| update.gives_way()) else { return };
         if update.stage.end().is_none() {
-            update.why = cause.into();
+            update.causes = cause.into();
         }
         update.stage = UpdateStage::Over(update.stage.end().unwrap_or(end));
         update.drop_snapshot();
@@ -331,13 +330,13 @@ impl State {
         if wait_s.max(timeout_s) > UPDATE_LIMIT_MAX_S {
             return refuse(UpdateRefusal::LimitTooLong);
         }
-        let Some(Update { applied: Some(applied), wish, stage, .. }) = self.updates.get_mut(name) else {
+        let Some(Update { applied: Some(applied), options, stage, .. }) = self.updates.get_mut(name) else {
             return refuse(UpdateRefusal::NotApplied { service: name.clone() });
         };
         if stage.end().is_none() {
             applied.rolls_back = true;
-            wish.wait_s = wait_s;
-            wish.timeout_s = timeout_s;
+            options.wait_s = wait_s;
+            options.timeout_s = timeout_s;
         }
         Ok(Outcome::Done)
     }

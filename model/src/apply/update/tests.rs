@@ -35,8 +35,8 @@ fn order(order: UpdateOrder) -> Command {
 
 fn begin(part: &str) -> Command {
     let change = VersionChange { image: IMAGE.into(), old: Some(OLD.into()), new: NEW.into() };
-    let wish = UpdateWish { changes: [(part.to_owned(), change)].into(), wait_s: 60, timeout_s: 600 };
-    order(UpdateOrder::Begin { wish })
+    let options = UpdateOptions { changes: [(part.to_owned(), change)].into(), wait_s: 60, timeout_s: 600 };
+    order(UpdateOrder::Begin { options })
 }
 
 fn agreed(part: &str) -> State {
@@ -93,10 +93,10 @@ fn on_every_way_the_version_that_may_run_is_that_of_the_data() {
             let now = stage(&state);
             let is_new = state.agreed_version(&mail(), part, IMAGE) == Some(NEW);
             assert!(is_new || state.agreed_version(&mail(), part, IMAGE) == Some(OLD));
-            assert_eq!(state.blocked_by_update(&mail()).is_some(), now.holds());
-            assert!(now.holds() || is_new || !is_migrated, "{now:?}");
+            assert_eq!(state.blocked_by_update(&mail()).is_some(), now.holds_service());
+            assert!(now.holds_service() || is_new || !is_migrated, "{now:?}");
 
-            let is_migrated = is_migrated || (is_new && !now.holds());
+            let is_migrated = is_migrated || (is_new && !now.holds_service());
             let reports = results.iter().map(|result| (report(&state, result.clone()), *result != failed()));
             for (command, has_succeeded) in reports.chain([(order(UpdateOrder::Cancel), false)]) {
                 let mut next = state.clone();
@@ -127,7 +127,7 @@ fn going_back_is_mailed_with_what_it_has_cost() {
     );
     assert_eq!(state.part_version(&mail(), "db", IMAGE), Some(OLD));
     let outcome = notified_outcome(&state);
-    assert_eq!((outcome.end, &outcome.why), (UpdateEnd::WentBack, &"it ends".into()));
+    assert_eq!((outcome.end, &outcome.causes), (UpdateEnd::WentBack, &"it ends".into()));
     assert!(state.has_swapped_since(&agreed("db"), &mail()) && !state.has_swapped_since(&state, &mail()));
 }
 
@@ -137,7 +137,7 @@ fn without_the_snapshot_it_stays_on_the_new_version_and_names_the_way_back() {
     let state = after_stages("db", &[StageResult::Done, snapshots_taken(), failed(), lost]);
     let outcome = notified_outcome(&state);
     assert_eq!((outcome.end, outcome.undo), (UpdateEnd::StaysNew, None));
-    assert_eq!(outcome.why, UpdateCauses::from("it ends").and("its snapshot is lost"));
+    assert_eq!(outcome.causes, UpdateCauses::from("it ends").and("its snapshot is lost"));
     let never_taken = after_stages("db", &[StageResult::Done, StageResult::Done, failed()]);
     assert_eq!(stage(&never_taken), UpdateStage::Cleaning(UpdateEnd::StaysNew));
 }
@@ -173,7 +173,7 @@ fn a_report_counts_once_and_only_from_the_present_epoch() {
 fn what_would_change_the_same_data_or_versions_waits() {
     let restore = || Command::Restore {
         service: mail(),
-        order: RestoreOrder::Begin { wish: RestoreOptions::default() },
+        order: RestoreOrder::Begin { options: RestoreOptions::default() },
     };
 
     let mut state = after_stages(WHOLE_SERVICE, &[StageResult::Done, snapshots_taken()]);
@@ -215,9 +215,9 @@ fn the_first_version_of_a_part_stays_until_its_tag_changes() {
 fn going_back_from_the_first_rebuild_names_the_build_before() {
     let mut state = serving_home(3, 1);
     let change = VersionChange { image: IMAGE.into(), old: None, new: "1700000000".into() };
-    let wish =
-        UpdateWish { changes: [(WHOLE_SERVICE.to_owned(), change)].into(), wait_s: 60, timeout_s: 600 };
-    done(&mut state, order(UpdateOrder::Begin { wish }));
+    let options =
+        UpdateOptions { changes: [(WHOLE_SERVICE.to_owned(), change)].into(), wait_s: 60, timeout_s: 600 };
+    done(&mut state, order(UpdateOrder::Begin { options }));
 
     for result in [StageResult::Done, snapshots_taken(), failed(), StageResult::Done] {
         let command = report(&state, result);
@@ -230,9 +230,9 @@ fn going_back_from_the_first_rebuild_names_the_build_before() {
 fn a_rebuild_takes_effect_although_the_image_before_an_upgrade_had_a_version() {
     let mut state = agreed(WHOLE_SERVICE);
     let change = VersionChange { image: "thermidor/mail:b".into(), old: None, new: "7".into() };
-    let wish =
-        UpdateWish { changes: [(WHOLE_SERVICE.to_owned(), change)].into(), wait_s: 60, timeout_s: 600 };
-    done(&mut state, order(UpdateOrder::Begin { wish }));
+    let options =
+        UpdateOptions { changes: [(WHOLE_SERVICE.to_owned(), change)].into(), wait_s: 60, timeout_s: 600 };
+    done(&mut state, order(UpdateOrder::Begin { options }));
 
     for result in [StageResult::Done, snapshots_taken()] {
         let command = report(&state, result);

@@ -25,7 +25,7 @@ impl State {
         };
 
         let mut undone = update.clone();
-        undone.undo.is_asked = true;
+        undone.undo.is_requested = true;
         let stage = match way {
             WayBack::Image => UpdateStage::Cleaning(UpdateEnd::WentBack),
             WayBack::Snapshot => UpdateStage::Copying,
@@ -42,8 +42,8 @@ impl State {
         if let Some(applied) = &mut undone.applied {
             applied.rolls_back = true;
         }
-        if undone.why.0.is_empty() {
-            undone.why = UpdateCause::Undone.into();
+        if undone.causes.0.is_empty() {
+            undone.causes = UpdateCause::Undone.into();
         }
         // The update to undo may be the one before an update that has changed nothing.
         self.updates.insert(service.clone(), undone.clone());
@@ -92,7 +92,7 @@ impl State {
             if is_undo && let Some(undone) = update.of_present_version() {
                 images.extend(old_builds(undone));
             }
-            if is_undo && !restore.wish.keep_images {
+            if is_undo && !restore.options.keep_images {
                 former = update.applied.as_mut().and_then(|applied| applied.former.take());
             }
 
@@ -103,7 +103,7 @@ impl State {
                 if update.has_stayed() {
                     update.stage = UpdateStage::Over(UpdateEnd::WentBack);
                     update.since_ms = at;
-                    update.why = UpdateCause::Undone.into();
+                    update.causes = UpdateCause::Undone.into();
                 }
             }
         }
@@ -191,7 +191,7 @@ impl Update {
 /// Returns the builds from before an update. No backup records the images that the home builds, but the radiators keep
 /// the old ones for `--undo`.
 fn old_builds(update: &Update) -> impl Iterator<Item = PartImage> {
-    let built = update.wish.changes.iter().filter(|(_, change)| change.is_rebuild());
+    let built = update.options.changes.iter().filter(|(_, change)| change.is_rebuild());
     built.map(|(part, change)| PartImage {
         part: part.clone(),
         image: change.image.clone(),

@@ -3,7 +3,7 @@
 use super::entry::AppEntry;
 use super::environment::plain_pairs;
 use super::project::ComposeProject;
-use super::values::{child, close, no_effect, pass_over, placed_word, word};
+use super::values::{child, ignore_keys, placed_string, reject_unknown_keys, string, warn_no_effect};
 use crate::diagnostics::{Findings, Place};
 use crate::fields::Fields;
 use crate::yaml_tree::Key;
@@ -23,20 +23,20 @@ pub(super) fn read(
     findings: &mut Findings,
 ) -> Option<String> {
     let problems_before = findings.problems.len();
-    let image = placed_word(service, "image", findings);
-    let policy = placed_word(service, "pull_policy", findings);
+    let image = placed_string(service, "image", findings);
+    let policy = placed_string(service, "pull_policy", findings);
     let is_built_by_policy = policy.as_ref().map(|(policy, _)| matches!(policy.as_str(), "build" | "never"));
     if let Some((policy, place)) = &policy
         && !matches!(policy.as_str(), "build" | "never" | "missing" | "if_not_present")
     {
-        no_effect(*place, "pull_policy", NEWER_IMAGES, findings);
+        warn_no_effect(*place, "pull_policy", NEWER_IMAGES, findings);
     }
-    pass_over(service, "pull_refresh_after", NEWER_IMAGES, findings);
+    ignore_keys(service, "pull_refresh_after", NEWER_IMAGES, findings);
 
     let Some(place) = service.place_of("build") else {
         service.take("build");
         if let (Some(true), Some((_, place))) = (is_built_by_policy, policy) {
-            no_effect(place, "pull_policy", "a radiator that lacks an image pulls it", findings);
+            warn_no_effect(place, "pull_policy", "a radiator that lacks an image pulls it", findings);
         }
         if image.is_none() && findings.problems.len() == problems_before {
             findings
@@ -49,9 +49,9 @@ pub(super) fn read(
 
     let mut fields = child(service, "build", findings);
     let (written, context_place) =
-        placed_word(&mut fields, "context", findings).unwrap_or((".".into(), place));
+        placed_string(&mut fields, "context", findings).unwrap_or((".".into(), place));
     let context = project.path(&written, context_place);
-    let dockerfile = word(&mut fields, "dockerfile", findings).unwrap_or_else(|| "Dockerfile".into());
+    let dockerfile = string(&mut fields, "dockerfile", findings).unwrap_or_else(|| "Dockerfile".into());
     let dockerfile = resolve(&context, &dockerfile);
 
     // A part that has both is pulled if home.yaml or the policy says so, or if it can't be built.
@@ -87,11 +87,11 @@ pub(super) fn read(
         args: plain_pairs(&mut fields, "args", project, findings),
         hash: None,
     });
-    spec.build_target = word(&mut fields, "target", findings);
+    spec.build_target = string(&mut fields, "target", findings);
 
     reject_unsupported_keys(&mut fields, findings);
 
-    close(fields, "context dockerfile args target", findings);
+    reject_unknown_keys(fields, "context dockerfile args target", findings);
     Some(image.map_or_else(|| format!("{}-{name}", project.name), |(image, _)| image))
 }
 
@@ -112,7 +112,7 @@ fn reject_unsupported_keys(fields: &mut Fields<'_>, findings: &mut Findings) {
     let ignored = "cache_from cache_to labels no_cache no_cache_filter pull tags provenance sbom platforms network \
                    extra_hosts isolation shm_size ulimits";
     for (key, _) in ignored.split(' ').filter_map(|key| fields.take_entry(key)) {
-        no_effect(
+        warn_no_effect(
             key.place,
             &format!("build.{}", key.text),
             "the radiators build in their own way",

@@ -8,8 +8,8 @@ use thermidor_model::ServiceName;
 use thermidor_model::spec::{AppSpec, Caveat};
 
 pub(super) fn take_accepted(fields: &mut Fields<'_>, findings: &mut Findings) -> BTreeSet<Caveat> {
-    let path = fields.at("accept");
-    let choices = Caveat::ALL.map(|caveat| (caveat.word(), caveat));
+    let path = fields.path_of("accept");
+    let choices = Caveat::ALL.map(|caveat| (caveat.as_str(), caveat));
     let given = fields.take_items("accept", findings);
     given.iter().filter_map(|node| one_of(node, &path, &choices, findings)).collect()
 }
@@ -40,7 +40,7 @@ impl FoundCaveat {
         }
         app.caveats.insert(caveat);
 
-        let line = format!("accept: [ {} ]", caveat.word());
+        let line = format!("accept: [ {} ]", caveat.as_str());
         let help = format!("{remedy}. If that does not matter, add `{line}` to `apps.{name}`");
         if is_known || inputs.destination.state.is_none() {
             let remedy = format!("# {line}  # `apply` needs this, unless you follow the advice above");

@@ -8,7 +8,7 @@ use crate::yaml_tree::Value;
 
 pub(super) fn command(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option<Vec<String>> {
     let node = fields.take(key)?;
-    let path = fields.at(key);
+    let path = fields.path_of(key);
     let Value::Text(line) = &node.value else { return argv(node, &path, findings) };
 
     let Some((words, operator)) = split(line) else {

@@ -1,7 +1,7 @@
 //! What an entry of `apps:` in home.yaml says about its Compose project.
 
 use super::caveats::take_accepted;
-use super::values::{child, is_udp, placed_words, port_range};
+use super::values::{child, is_udp, placed_strings, port_range};
 use super::variables::{Variables, secret_marker};
 use crate::diagnostics::{Findings, Place};
 use crate::fields::{Fields, boolean, items, name, non_empty_text, text};
@@ -66,8 +66,7 @@ pub(super) struct PortChange {
 }
 
 impl PortChange {
-    #[deprecated = "names=>applies_to"]
-    pub fn names(&self, ip: Option<IpAddr>, port: u16, udp: bool) -> bool {
+    pub fn applies_to(&self, ip: Option<IpAddr>, port: u16, udp: bool) -> bool {
         self.from.contains(&port)
             && self.udp.is_none_or(|only| only == udp)
             && (self.ip.is_none() || self.ip == ip)
@@ -81,20 +80,21 @@ impl AppEntry {
         Self {
             name: name.to_string(),
             place: fields.place,
-            files: files.map_or_else(Vec::new, |node| file_list(node, &fields.at("compose"), findings)),
-            profiles: placed_words(fields, "profiles", findings),
-            on_demand: placed_words(fields, "on_demand", findings),
-            once: placed_words(fields, "once", findings),
-            pull: placed_words(fields, "pull", findings),
-            share_networks: placed_words(fields, "share_networks", findings),
-            env_files: placed_words(fields, "env_file", findings),
+            files: files.map_or_else(Vec::new, |node| file_list(node, &fields.path_of("compose"), findings)),
+            profiles: placed_strings(fields, "profiles", findings),
+            on_demand: placed_strings(fields, "on_demand", findings),
+            once: placed_strings(fields, "once", findings),
+            pull: placed_strings(fields, "pull", findings),
+            share_networks: placed_strings(fields, "share_networks", findings),
+            env_files: placed_strings(fields, "env_file", findings),
             variables: variables(fields, findings),
             shared: host.iter().filter(|given| given.is_shared).map(|given| given.path.clone()).collect(),
             host: host.into_iter().map(|given| (given.path, given.place)).collect(),
             sync_writes: place_if_true(fields, "sync_writes", findings),
             auto_update: place_if_true(fields, "auto_update", findings),
             may_use_socket: socket.is_some(),
-            engine_of: socket.and_then(|node| socket_radiator(node, &fields.at("docker_socket"), findings)),
+            engine_of: socket
+                .and_then(|node| socket_radiator(node, &fields.path_of("docker_socket"), findings)),
             ports: port_changes(fields, findings),
             accepted: take_accepted(fields, findings),
         }
@@ -134,7 +134,7 @@ struct HostEntry {
 
 /// Reads `host:`, in which each entry is a path, or `{ path: PATH, shared: true }`.
 fn host_paths(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<HostEntry> {
-    let at = fields.at("host");
+    let at = fields.path_of("host");
     let given = fields.take_items("host", findings);
     let read = |item: &Node| {
         if !matches!(item.value, Value::Map(_)) {
@@ -143,7 +143,7 @@ fn host_paths(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<HostEntry
         }
 
         let mut long = Fields::of(item, item.place, &at, findings)?;
-        let path = long.need("path", "/mnt/nas", findings);
+        let path = long.require("path", "/mnt/nas", findings);
         let is_shared = place_if_true(&mut long, "shared", findings).is_some();
         long.finish(&["path", "shared"], findings);
 
@@ -156,7 +156,7 @@ fn host_paths(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<HostEntry
 
 fn place_if_true(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option<Place> {
     let node = fields.take(key)?;
-    boolean(node, &fields.at(key), findings)?.then_some(node.place)
+    boolean(node, &fields.path_of(key), findings)?.then_some(node.place)
 }
 
 fn file_list(node: &Node, path: &str, findings: &mut Findings) -> Vec<(String, Place)> {
@@ -173,7 +173,7 @@ fn variables(fields: &mut Fields<'_>, findings: &mut Findings) -> Variables {
     let mut given = child(fields, "environment", findings);
     let mut variables = Variables::new();
     for (key, node) in given.take_all() {
-        let Some(value) = text(node, &given.at(&key.text), findings) else { continue };
+        let Some(value) = text(node, &given.path_of(&key.text), findings) else { continue };
         let value = if value.starts_with("secret:") {
             secret_name(value, node.place, findings).map(|name| secret_marker(&name))
         } else {
@@ -190,7 +190,7 @@ fn variables(fields: &mut Fields<'_>, findings: &mut Findings) -> Variables {
 fn socket_radiator(node: &Node, path: &str, findings: &mut Findings) -> Option<(RadiatorName, Place)> {
     if matches!(node.value, Value::Map(_)) {
         let mut fields = Fields::of(node, node.place, path, findings)?;
-        let radiator = fields.need("root_on", "salon", findings);
+        let radiator = fields.require("root_on", "salon", findings);
         fields.finish(&["root_on"], findings);
         let radiator = radiator?;
         let given = text(radiator, &format!("{path}.root_on"), findings)?;
@@ -206,7 +206,7 @@ fn socket_radiator(node: &Node, path: &str, findings: &mut Findings) -> Option<(
 }
 
 fn port_changes(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<PortChange> {
-    let path = fields.at("ports");
+    let path = fields.path_of("ports");
     let Some((key, node)) = fields.take_entry("ports") else { return Vec::new() };
     if !matches!(node.value, Value::Map(_)) {
         findings.error(key.place, format!("`{path}` must be a mapping, not {}", node.value.kind())).help(

@@ -2,7 +2,7 @@
 
 use super::merge::list_to_map;
 use super::project::ComposeProject;
-use super::variables::{Variables, env_value, has_nul, read_env_text, without_secret};
+use super::variables::{Variables, env_value, read_env_text, refuse_nul, without_secret};
 use crate::compose_syntax::WrittenEnvFile;
 use crate::diagnostics::{Findings, Place};
 use crate::fields::{Fields, text};
@@ -25,7 +25,7 @@ pub(super) fn pairs(
     findings: &mut Findings,
 ) -> Vec<NamedValue> {
     let Some(mut node) = fields.take(key).cloned() else { return Vec::new() };
-    let path = fields.at(key);
+    let path = fields.path_of(key);
     list_to_map(&mut node, &path, findings);
 
     let mut all = Vec::new();
@@ -56,7 +56,7 @@ fn passed_on_pairs(
     let mut all = pairs(fields, key, project, findings);
     for pair in all.iter_mut().filter(|pair| pair.value.is_none()) {
         let variables = &project.scope(pair.place).variables;
-        findings.variables.note_passed_on(&pair.name, variables);
+        findings.variables.record_passed_on(&pair.name, variables);
         let Some(value) = variables.get(&pair.name) else { continue };
         if project.spend(text_weight(value), pair.place, findings).is_some() {
             pair.value = Some(value.clone());
@@ -84,7 +84,7 @@ pub(super) fn read(
 ) -> BTreeMap<String, EnvValue> {
     let declared = passed_on_pairs(fields, "environment", project, findings);
 
-    let path = fields.at("env_file");
+    let path = fields.path_of("env_file");
     let mut from_files = Variables::new();
     let mut places: BTreeMap<String, Place> = BTreeMap::new();
     for item in fields.take_items("env_file", findings) {
@@ -127,18 +127,18 @@ fn read_env_file(
     project.env_files_of_parts.borrow_mut().insert(project.whole(&file));
 
     if !is_required && !project.has_file(&file) {
-        findings.variables.note_missing_file(&file);
+        findings.variables.record_missing_file(&file);
         return None;
     }
     let text = project.read(&file, item.place, findings)?;
 
     if !is_raw {
         let variables = read_env_text(&file, &text, item.place, outer, earlier, findings);
-        return project.counted(variables, item.place, findings);
+        return project.spend_on_variables(variables, item.place, findings);
     }
 
     // A raw file has no quotes and no interpolation.
-    if has_nul(&file, &text, item.place, findings) {
+    if refuse_nul(&file, &text, item.place, findings) {
         return None;
     }
     let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim_start);
@@ -147,5 +147,5 @@ fn read_env_file(
             Some((name, value)) => Some((name.to_string(), value.to_string())),
             None => Some((line.to_string(), outer.get(line)?.clone())),
         });
-    project.counted(variables.collect(), item.place, findings)
+    project.spend_on_variables(variables.collect(), item.place, findings)
 }

@@ -18,7 +18,7 @@ pub(super) fn read(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) 
     let count = integer::<u32>(fields, key, findings)?;
     if count > INSTANCES_MAX {
         findings
-            .error(place, format!("`{}` is {count}, but the limit is {INSTANCES_MAX}", fields.at(key)))
+            .error(place, format!("`{}` is {count}, but the limit is {INSTANCES_MAX}", fields.path_of(key)))
             .help(format!("lower it {OVERRIDE_FILE}"));
         return None;
     }

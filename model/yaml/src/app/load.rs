@@ -3,8 +3,10 @@
 use super::entry::AppEntry;
 use super::merge::{SERVICE, merge, remove_reset, unify};
 use super::project::{ComposeProject, FileScope};
-use super::values::{close, needed_word, placed_words, word};
-use super::variables::{Variables, for_other_file, interpolate, of_process, refuse_secrets, unset_in_source};
+use super::values::{placed_strings, reject_unknown_keys, required_string, string};
+use super::variables::{
+    Variables, for_other_file, interpolate, process_variables, refuse_secrets, unset_in_source,
+};
 use crate::diagnostics::{Findings, Place};
 use crate::fields::{Fields, items};
 use crate::service::SpecInputs;
@@ -57,7 +59,7 @@ pub(super) fn load<'a>(
         project.env_example = first_existing(&project, &folder, ENV_EXAMPLES);
     }
 
-    let mut variables = of_process(inputs);
+    let mut variables = process_variables(inputs);
     variables.extend(entry.variables.clone());
     let mut variables = with_env_files(&project, variables, &folder, env_files, place, findings);
 
@@ -318,10 +320,10 @@ fn read_included(
         Some(path) => (vec![(path.to_string(), item.place)], Vec::new(), None),
         None => {
             let mut fields = Fields::of(item, item.place, "include", findings)?;
-            let files = placed_words(&mut fields, "path", findings);
-            let env_files = placed_words(&mut fields, "env_file", findings);
-            let folder = word(&mut fields, "project_directory", findings);
-            close(fields, "path env_file project_directory", findings);
+            let files = placed_strings(&mut fields, "path", findings);
+            let env_files = placed_strings(&mut fields, "env_file", findings);
+            let folder = string(&mut fields, "project_directory", findings);
+            reject_unknown_keys(fields, "path env_file project_directory", findings);
             (files, env_files, folder)
         }
     };
@@ -337,7 +339,7 @@ fn read_included(
     };
     let folder = folder.map_or_else(|| parent(first), |folder| resolve(&scope.folder, &folder));
 
-    let inherited = project.counted(for_other_file(&scope.variables), item.place, findings)?;
+    let inherited = project.spend_on_variables(for_other_file(&scope.variables), item.place, findings)?;
     let variables = with_env_files(project, inherited, &folder, env_files, item.place, findings);
     let documents = read_documents(project, &files, findings)?;
     merge_documents(
@@ -369,9 +371,9 @@ fn apply_extends(
         Some(name) => (name.to_string(), None),
         None => {
             let mut fields = Fields::of(&extends, place, "extends", findings)?;
-            let name = needed_word(&mut fields, "service", findings);
-            let file = word(&mut fields, "file", findings);
-            close(fields, "service file", findings);
+            let name = required_string(&mut fields, "service", findings);
+            let file = string(&mut fields, "file", findings);
+            reject_unknown_keys(fields, "service file", findings);
             (name?.0, file)
         }
     };
@@ -382,7 +384,7 @@ fn apply_extends(
         None => (Some(services), Rc::clone(scope)),
         Some(file) => {
             let path = resolve(&scope.folder, file);
-            let variables = project.counted(for_other_file(&scope.variables), place, findings)?;
+            let variables = project.spend_on_variables(for_other_file(&scope.variables), place, findings)?;
             let inner = Rc::new(FileScope { folder: parent(&path), variables });
             for mut document in read_documents(project, &[(path, place)], findings)? {
                 prepare(project, &mut document, &inner, findings);

@@ -5,7 +5,7 @@
 
 use crate::compose_syntax::named_values;
 use crate::diagnostics::{Findings, Place};
-use crate::fields::{join, text};
+use crate::fields::{join_path, text};
 use crate::yaml_tree::{Key, Node, Value, YamlMarks, entries_mut, get_mut, retain};
 
 /// The path of any service, as [`merge`] takes it.
@@ -31,7 +31,8 @@ pub(super) fn merge(base: &mut Node, over: Node, at: &str, marks: &YamlMarks) {
                     continue;
                 };
 
-                let inner = join(at, if matches!(at, "services" | "networks") { "*" } else { &key.text });
+                let inner =
+                    join_path(at, if matches!(at, "services" | "networks") { "*" } else { &key.text });
                 let is_replaced = marks.replace.contains(&key.place)
                     || marks.reset.contains(&key.place)
                     || marks.reset.contains(&entries[index].0.place)

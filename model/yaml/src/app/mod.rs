@@ -36,7 +36,7 @@ mod variables;
 pub(super) use checks::{check, drop_taken_loopback_ports};
 
 use super::diagnostics::Findings;
-use super::fields::{Fields, boolean, name, unknown};
+use super::fields::{Fields, boolean, name, report_unknown_key};
 use super::service::{Draft, SpecInputs, heat_class, read_place, refuse_reserved_name};
 use super::volumes;
 use super::yaml_tree::{Key, Node, Value, get};
@@ -225,7 +225,7 @@ fn read(
         Value::Map(_) if is_folder => (fields_of_folder(key, node, &path, findings)?, None),
         Value::Map(_) | Value::Null => {
             let mut fields = Fields::of(node, key.place, &path, findings)?;
-            let files = fields.need("compose", &format!("./{}/compose.yaml", key.text), findings);
+            let files = fields.require("compose", &format!("./{}/compose.yaml", key.text), findings);
             (fields, files)
         }
     };
@@ -234,7 +234,7 @@ fn read(
     // An app's volume is never a folder of a NAS.
     for of_shared in ["driver", "path"] {
         if let Some((key, _)) = fields.take_entry(of_shared) {
-            unknown(key, &path, KEYS, findings);
+            report_unknown_key(key, &path, KEYS, findings);
         }
     }
 

@@ -1,7 +1,7 @@
 //! Reads the items of a part's `volumes:`, in the short and the long form.
 
 use super::project::ComposeProject;
-use super::values::{child, close, flag, integer, no_effect, pass_over, size, word};
+use super::values::{child, flag, ignore_keys, integer, reject_unknown_keys, size, string, warn_no_effect};
 use super::variables::with_example;
 use crate::compose_syntax::{WrittenMount, has_drive, subpath};
 use crate::diagnostics::{Findings, Place};
@@ -36,7 +36,7 @@ pub(super) fn read(
     project: &ComposeProject<'_>,
     findings: &mut Findings,
 ) -> Vec<MountLine> {
-    let path = fields.at("volumes");
+    let path = fields.path_of("volumes");
     let is_volume = |given: &str| project.declared("volumes").iter().any(|(name, _)| *name == given);
     let help = with_example(
         "write `SOURCE:/path` or `SOURCE:/path:ro`; if a variable in it is not set, set it in .env",
@@ -87,7 +87,7 @@ fn with_options(written: WrittenMount<'_>, findings: &mut Findings) -> MountLine
     }
 
     let mut propagation =
-        word(&mut bind, "propagation", findings).filter(|given| !given.ends_with("private"));
+        string(&mut bind, "propagation", findings).filter(|given| !given.ends_with("private"));
     let mut nocopy = flag(&mut volume, "nocopy", findings);
     let subpath = subpath(&mut volume, true, findings);
     for option in options {
@@ -97,25 +97,25 @@ fn with_options(written: WrittenMount<'_>, findings: &mut Findings) -> MountLine
             "shared" | "rshared" | "slave" | "rslave" => propagation = Some(option.to_string()),
             // These are the default, and hints that Docker on Linux does not use.
             "" | "private" | "rprivate" | "cached" | "delegated" | "consistent" => {}
-            "z" | "Z" => no_effect(place, ":z", NO_LABELS, findings),
+            "z" | "Z" => warn_no_effect(place, ":z", NO_LABELS, findings),
             other => {
-                no_effect(place, &format!(":{other}"), "Compose has no such option of a mount", findings)
+                warn_no_effect(place, &format!(":{other}"), "Compose has no such option of a mount", findings)
             }
         }
     }
 
-    pass_over(&mut bind, "selinux", NO_LABELS, findings);
-    pass_over(&mut bind, "recursive", "mounts below a folder are always included", findings);
-    pass_over(&mut volume, "labels", "an app's volumes are folders in its one volume", findings);
+    ignore_keys(&mut bind, "selinux", NO_LABELS, findings);
+    ignore_keys(&mut bind, "recursive", "mounts below a folder are always included", findings);
+    ignore_keys(&mut volume, "labels", "an app's volumes are folders in its one volume", findings);
     // A folder in the app's volume is always created, and a folder of the radiator never is.
     bind.take("create_host_path");
     fields.take("consistency");
     fields.take("image");
 
-    close(bind, "propagation create_host_path", findings);
-    close(volume, "nocopy subpath", findings);
-    close(tmpfs, "size mode", findings);
-    close(fields, "type source target read_only bind volume tmpfs", findings);
+    reject_unknown_keys(bind, "propagation create_host_path", findings);
+    reject_unknown_keys(volume, "nocopy subpath", findings);
+    reject_unknown_keys(tmpfs, "size mode", findings);
+    reject_unknown_keys(fields, "type source target read_only bind volume tmpfs", findings);
 
     // `.\data` is a folder of the project.
     let source = if source.starts_with('.') { source.replace('\\', "/") } else { source };

@@ -2,7 +2,10 @@
 
 use super::mount_lines::{self, MountKind, MountLine};
 use super::project::{ComposeProject, MachinePath};
-use super::values::{OVERRIDE_FILE, child, close, external, flag, needed_word, pass_over, placed_word, word};
+use super::values::{
+    OVERRIDE_FILE, child, external, flag, ignore_keys, placed_string, reject_unknown_keys, required_string,
+    string,
+};
 use super::variables::env_value;
 use crate::diagnostics::{Findings, Place};
 use crate::fields::{Fields, text};
@@ -38,7 +41,7 @@ pub(super) fn read(
     tmpfs: &mut BTreeMap<String, String>,
     findings: &mut Findings,
 ) -> Vec<MountDraft> {
-    let path = fields.at("volumes");
+    let path = fields.path_of("volumes");
     let mut mounts = Vec::new();
     for line in mount_lines::read(fields, project, findings) {
         let MountLine { read_only, place, .. } = line;
@@ -54,7 +57,7 @@ pub(super) fn read(
     }
 
     for (section, folder) in [("configs", "/"), ("secrets", "/run/secrets")] {
-        let path = fields.at(section);
+        let path = fields.path_of(section);
         for item in fields.take_items(section, findings) {
             let Some((name, target)) = file_and_target(item, &path, findings) else { continue };
             let Some(source) = file_source(section, &name, item.place, project, findings) else { continue };
@@ -126,7 +129,8 @@ fn named_volume(
     let place = fields.place;
 
     let (is_external, name) = external(&mut fields, findings);
-    if let Some((driver, place)) = placed_word(&mut fields, "driver", findings).filter(|(d, _)| d != "local")
+    if let Some((driver, place)) =
+        placed_string(&mut fields, "driver", findings).filter(|(d, _)| d != "local")
     {
         findings.error(place, format!("`{path}`: driver `{driver}` is refused")).help(format!(
             "for a replicated volume write `{key}: !override {{}}` under `volumes:` {OVERRIDE_FILE}; a NAS is mounted \
@@ -141,8 +145,8 @@ fn named_volume(
         .into_iter()
         .filter_map(|(key, node)| Some((key.text.clone(), text(node, &path, findings)?.to_string())))
         .collect();
-    pass_over(&mut fields, "labels", "an app's volumes are folders in its one volume", findings);
-    close(fields, "name driver driver_opts external", findings);
+    ignore_keys(&mut fields, "labels", "an app's volumes are folders in its one volume", findings);
+    reject_unknown_keys(fields, "name driver driver_opts external", findings);
 
     // `driver_opts:` can make the volume a folder of the machine, or a share of a NAS.
     let option = |name: &str| options.get(name).map_or("", String::as_str);
@@ -229,15 +233,15 @@ fn file_and_target(item: &Node, path: &str, findings: &mut Findings) -> Option<(
     }
 
     let mut fields = Fields::of(item, item.place, path, findings)?;
-    let name = needed_word(&mut fields, "source", findings);
-    let target = word(&mut fields, "target", findings);
-    pass_over(
+    let name = required_string(&mut fields, "source", findings);
+    let target = string(&mut fields, "target", findings);
+    ignore_keys(
         &mut fields,
         "uid gid mode",
         "a config or secret keeps the owner and mode of its file",
         findings,
     );
-    close(fields, "source target", findings);
+    reject_unknown_keys(fields, "source target", findings);
     Some((name?.0, target))
 }
 
@@ -253,16 +257,16 @@ fn file_source(
     let path = fields.path.clone();
     let place = fields.place;
     let (is_external, _) = external(&mut fields, findings);
-    let file = placed_word(&mut fields, "file", findings);
-    let variable = placed_word(&mut fields, "environment", findings);
+    let file = placed_string(&mut fields, "file", findings);
+    let variable = placed_string(&mut fields, "environment", findings);
     let content = fields.take("content").and_then(|node| text(node, &path, findings));
 
     let instead = format!(
         "write `{name}: !override {{ file: PATH }}` or `{{ environment: VARIABLE }}` under `{section}:` {OVERRIDE_FILE}"
     );
     fields.refuse(&["driver", "driver_opts", "template_driver"], &instead, findings);
-    pass_over(&mut fields, "labels", "a config or secret is only a file", findings);
-    close(fields, "file environment content", findings);
+    ignore_keys(&mut fields, "labels", "a config or secret is only a file", findings);
+    reject_unknown_keys(fields, "file environment content", findings);
 
     let text = match (is_external, file, variable, content) {
         (false, Some((file, place)), None, None) => {
@@ -274,7 +278,7 @@ fn file_source(
             });
         }
         (false, None, Some((variable, place)), None) => {
-            findings.variables.note_passed_on(&variable, &project.scope(place).variables);
+            findings.variables.record_passed_on(&variable, &project.scope(place).variables);
             let Some(value) = project.scope(place).variables.get(&variable) else {
                 findings
                     .error(place, format!("`{path}` needs the variable {variable}, which is not set"))

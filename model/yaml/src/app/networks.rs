@@ -3,8 +3,8 @@
 use super::part_names::PartNames;
 use super::project::ComposeProject;
 use super::values::{
-    OVERRIDE_FILE, child, children, close, external, flag, integer, no_effect, parsed, pass_over,
-    placed_word, word, words, yes_or_no,
+    OVERRIDE_FILE, child, children, external, flag, ignore_keys, integer, optional_flag, parsed,
+    placed_string, reject_unknown_keys, string, strings, warn_no_effect,
 };
 use crate::diagnostics::{Findings, Place};
 use crate::fields::Fields;
@@ -64,7 +64,7 @@ pub(super) fn read(
     findings: &mut Findings,
 ) -> PartNetwork {
     let mut own_names = BTreeSet::from([name.to_string()]);
-    let container_name = word(service, "container_name", findings);
+    let container_name = string(service, "container_name", findings);
     // The home finds its other containers by such names.
     options.container_name =
         container_name.clone().filter(|name| is_compose_name(name) && !name.starts_with("thermidor"));
@@ -73,8 +73,8 @@ pub(super) fn read(
 
     let mut listed = child(service, "networks", findings);
     let entries = listed.take_all();
-    if let Some((mode, place)) = placed_word(service, "network_mode", findings) {
-        let path = service.at("network_mode");
+    if let Some((mode, place)) = placed_string(service, "network_mode", findings) {
+        let path = service.path_of("network_mode");
         if !entries.is_empty() {
             findings
                 .error(place, format!("`{}` has both `network_mode:` and `networks:`", service.path))
@@ -88,7 +88,7 @@ pub(super) fn read(
             "bridge" | "default" => {}
             _ if mode.starts_with("service:") || mode.starts_with("container:") => {
                 return names
-                    .sharing(&mode, place, &path, findings)
+                    .namespace_owner(&mode, place, &path, findings)
                     .map_or(PartNetwork::Off, PartNetwork::OfPart);
             }
             // Any other mode is the name of a network in Docker.
@@ -104,14 +104,16 @@ pub(super) fn read(
     }
     for (key, node) in entries {
         let network = declare(&key.text, key.place, project, networks, findings);
-        let Some(mut fields) = Fields::of(node, key.place, &listed.at(&key.text), findings) else { continue };
+        let Some(mut fields) = Fields::of(node, key.place, &listed.path_of(&key.text), findings) else {
+            continue;
+        };
         let mut attachment = attachment(&mut fields, network, findings);
         attachment.names.extend(own_names.iter().cloned());
-        options.mac_address = word(&mut fields, "mac_address", findings).or(options.mac_address.take());
+        options.mac_address = string(&mut fields, "mac_address", findings).or(options.mac_address.take());
 
         let others = "priority gw_priority interface_name link_local_ips driver_opts";
-        pass_over(&mut fields, others, "the engine sets up a part's interfaces", findings);
-        close(fields, "aliases ipv4_address ipv6_address mac_address", findings);
+        ignore_keys(&mut fields, others, "the engine sets up a part's interfaces", findings);
+        reject_unknown_keys(fields, "aliases ipv4_address ipv6_address mac_address", findings);
         joined.insert(key.text.clone(), attachment);
     }
     PartNetwork::Joined(joined)
@@ -121,11 +123,11 @@ fn attachment(fields: &mut Fields<'_>, network: &AppNetwork, findings: &mut Find
     // The engine takes a fixed address only in a subnet that was declared.
     for (key, is_ipv6) in [("ipv4_address", false), ("ipv6_address", true)] {
         if !network.subnets.iter().any(|subnet| subnet.subnet.contains(':') == is_ipv6) {
-            pass_over(fields, key, "its network has no `subnet:` in this project", findings);
+            ignore_keys(fields, key, "its network has no `subnet:` in this project", findings);
         }
     }
     Attachment {
-        names: words(fields, "aliases", findings).into_iter().collect(),
+        names: strings(fields, "aliases", findings).into_iter().collect(),
         ipv4_address: parsed(fields, "ipv4_address", "an address", |a| a.parse::<Ipv4Addr>().ok(), findings),
         ipv6_address: parsed(fields, "ipv6_address", "an address", |a| a.parse::<Ipv6Addr>().ok(), findings),
     }
@@ -150,7 +152,7 @@ fn declare<'n>(
 
 fn network(name: &str, mut fields: Fields<'_>, findings: &mut Findings) -> AppNetwork {
     let (is_external, in_docker) = external(&mut fields, findings);
-    let driver = placed_word(&mut fields, "driver", findings);
+    let driver = placed_string(&mut fields, "driver", findings);
     let is_host_network = is_external && in_docker.as_deref().unwrap_or(name) == "host";
     let implied_driver = is_host_network.then(|| ("host".to_string(), fields.place));
     if let Some((driver, place)) = driver.or(implied_driver)
@@ -180,19 +182,19 @@ fn network(name: &str, mut fields: Fields<'_>, findings: &mut Findings) -> AppNe
 
     let reason = "Thermidor sets up an app's networks";
     for (key, _) in driver_options.take_all() {
-        no_effect(key.place, &key.text, reason, findings);
+        warn_no_effect(key.place, &key.text, reason, findings);
     }
-    if yes_or_no(&mut fields, "enable_ipv4", findings) == Some(false) {
-        no_effect(fields.place, "enable_ipv4", reason, findings);
+    if optional_flag(&mut fields, "enable_ipv4", findings) == Some(false) {
+        warn_no_effect(fields.place, "enable_ipv4", reason, findings);
     }
-    if word(&mut ipam, "driver", findings).is_some_and(|driver| driver != "default") {
-        no_effect(ipam.place, "ipam.driver", reason, findings);
+    if string(&mut ipam, "driver", findings).is_some_and(|driver| driver != "default") {
+        warn_no_effect(ipam.place, "ipam.driver", reason, findings);
     }
-    pass_over(&mut ipam, "options", reason, findings);
-    pass_over(&mut fields, "attachable labels", reason, findings);
+    ignore_keys(&mut ipam, "options", reason, findings);
+    ignore_keys(&mut fields, "attachable labels", reason, findings);
 
-    close(ipam, "driver config", findings);
-    close(fields, "name driver driver_opts ipam external internal enable_ipv6", findings);
+    reject_unknown_keys(ipam, "driver config", findings);
+    reject_unknown_keys(fields, "name driver driver_opts ipam external internal enable_ipv6", findings);
     network
 }
 
@@ -207,8 +209,8 @@ fn subnet(mut fields: Fields<'_>, findings: &mut Findings) -> Option<AppSubnet> 
     let subnet = parsed(&mut fields, "subnet", "a range such as `172.28.0.0/16`", range, findings);
     let ip_range = parsed(&mut fields, "ip_range", "a range such as `172.28.5.0/24`", range, findings);
     let gateway = parsed(&mut fields, "gateway", "an address", address, findings);
-    pass_over(&mut fields, "aux_addresses", "nothing else is on an app's network", findings);
-    close(fields, "subnet ip_range gateway", findings);
+    ignore_keys(&mut fields, "aux_addresses", "nothing else is on an app's network", findings);
+    reject_unknown_keys(fields, "subnet ip_range gateway", findings);
     Some(AppSubnet { subnet: subnet?, gateway, ip_range })
 }
 

@@ -2,7 +2,10 @@
 
 use super::environment::pairs;
 use super::project::ComposeProject;
-use super::values::{child, close, flag, integer, needed_word, no_effect, placed_words, word, words};
+use super::values::{
+    child, flag, integer, placed_strings, reject_unknown_keys, required_string, string, strings,
+    warn_no_effect,
+};
 use super::variables::Variables;
 use crate::diagnostics::Findings;
 use crate::fields::Fields;
@@ -17,39 +20,39 @@ pub(super) fn read(
     findings: &mut Findings,
 ) -> EngineOptions {
     let mut options = EngineOptions {
-        user: word(fields, "user", findings),
-        working_dir: word(fields, "working_dir", findings),
-        hostname: word(fields, "hostname", findings),
-        domainname: word(fields, "domainname", findings),
+        user: string(fields, "user", findings),
+        working_dir: string(fields, "working_dir", findings),
+        hostname: string(fields, "hostname", findings),
+        domainname: string(fields, "domainname", findings),
         init: flag(fields, "init", findings),
         tty: flag(fields, "tty", findings),
         stdin_open: flag(fields, "stdin_open", findings),
         read_only: flag(fields, "read_only", findings),
         privileged: flag(fields, "privileged", findings),
-        stop_signal: word(fields, "stop_signal", findings),
-        platform: word(fields, "platform", findings),
-        runtime: word(fields, "runtime", findings),
-        mac_address: word(fields, "mac_address", findings),
+        stop_signal: string(fields, "stop_signal", findings),
+        platform: string(fields, "platform", findings),
+        runtime: string(fields, "runtime", findings),
+        mac_address: string(fields, "mac_address", findings),
         labels: labels(fields, project, findings),
-        cap_add: words(fields, "cap_add", findings),
-        cap_drop: words(fields, "cap_drop", findings),
+        cap_add: strings(fields, "cap_add", findings),
+        cap_drop: strings(fields, "cap_drop", findings),
         security_opt: security_options(fields, project, findings),
-        group_add: words(fields, "group_add", findings),
-        device_cgroup_rules: words(fields, "device_cgroup_rules", findings),
+        group_add: strings(fields, "group_add", findings),
+        device_cgroup_rules: strings(fields, "device_cgroup_rules", findings),
         sysctls: text_map(fields, "sysctls", project, findings),
         ulimits: ulimits(fields, findings),
-        tmpfs: words(fields, "tmpfs", findings)
+        tmpfs: strings(fields, "tmpfs", findings)
             .iter()
             .map(|line| line.split_once(':').unwrap_or((line.as_str(), "")))
             .map(|(path, options)| (clean(path), options.to_string()))
             .collect(),
         extra_hosts: extra_hosts(fields, findings),
-        dns: words(fields, "dns", findings),
-        dns_search: words(fields, "dns_search", findings),
-        dns_opt: words(fields, "dns_opt", findings),
-        uts: word(fields, "uts", findings),
-        userns_mode: word(fields, "userns_mode", findings),
-        cgroup: word(fields, "cgroup", findings),
+        dns: strings(fields, "dns", findings),
+        dns_search: strings(fields, "dns_search", findings),
+        dns_opt: strings(fields, "dns_opt", findings),
+        uts: string(fields, "uts", findings),
+        userns_mode: string(fields, "userns_mode", findings),
+        cgroup: string(fields, "cgroup", findings),
         logging: log_driver(fields, findings),
         ..EngineOptions::default()
     };
@@ -60,7 +63,7 @@ pub(super) fn read(
 
 /// Reads `devices:`, whose items are paths on the radiator, or names that the engine resolves.
 fn read_devices(fields: &mut Fields<'_>, options: &mut EngineOptions, findings: &mut Findings) {
-    let path = fields.at("devices");
+    let path = fields.path_of("devices");
     for item in fields.take_items("devices", findings) {
         let Some(device) = device(item, &path, findings) else { continue };
         if device.host.starts_with('/') {
@@ -84,7 +87,7 @@ fn log_driver(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<LogDri
     let (key, node) = fields.take_entry("logging")?;
     let driver = get(node, "driver").and_then(as_text).unwrap_or_default();
     if matches!(driver, "" | "json-file" | "k8s-file" | "local" | "none") {
-        no_effect(key.place, "logging", "logs are kept bounded and shown by `thermidor logs`", findings);
+        warn_no_effect(key.place, "logging", "logs are kept bounded and shown by `thermidor logs`", findings);
         return None;
     }
 
@@ -108,7 +111,7 @@ fn labels(
     project: &ComposeProject<'_>,
     findings: &mut Findings,
 ) -> BTreeMap<String, String> {
-    let files = placed_words(fields, "label_file", findings);
+    let files = placed_strings(fields, "label_file", findings);
     let files: Vec<_> = files.iter().map(|(file, place)| (project.path(file, *place), *place)).collect();
     let mut labels = project.read_env_files(&files, &Variables::new(), findings);
     labels.extend(text_map(fields, "labels", project, findings));
@@ -122,7 +125,7 @@ fn security_options(
     findings: &mut Findings,
 ) -> Vec<String> {
     let mut options = Vec::new();
-    for (option, place) in placed_words(fields, "security_opt", findings) {
+    for (option, place) in placed_strings(fields, "security_opt", findings) {
         let file = match option.split_once(['=', ':']) {
             Some(("seccomp", file)) if !matches!(file, "unconfined" | "builtin") => project.path(file, place),
             _ => {
@@ -146,14 +149,14 @@ fn ulimits(service: &mut Fields<'_>, findings: &mut Findings) -> BTreeMap<String
     let mut all = child(service, "ulimits", findings);
     let mut limits = BTreeMap::new();
     for (key, node) in all.take_all() {
-        let path = all.at(&key.text);
+        let path = all.path_of(&key.text);
         let limit = match as_text(node) {
             Some(both) => whole_number(both.trim()).map(|both| (both, both)),
             None => {
                 let Some(mut fields) = Fields::of(node, key.place, &path, findings) else { continue };
                 let soft = integer::<i64>(&mut fields, "soft", findings);
                 let hard = integer::<i64>(&mut fields, "hard", findings);
-                close(fields, "soft hard", findings);
+                reject_unknown_keys(fields, "soft hard", findings);
                 soft.zip(hard)
             }
         };
@@ -169,7 +172,7 @@ fn ulimits(service: &mut Fields<'_>, findings: &mut Findings) -> BTreeMap<String
 
 fn extra_hosts(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<String> {
     let mut hosts = Vec::new();
-    for (line, place) in placed_words(fields, "extra_hosts", findings) {
+    for (line, place) in placed_strings(fields, "extra_hosts", findings) {
         let pair = line.split_once('=').or(line.split_once(':'));
         let Some((name, addresses)) =
             pair.filter(|(name, addresses)| !name.is_empty() && !addresses.is_empty())
@@ -177,7 +180,7 @@ fn extra_hosts(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<String> 
             findings
                 .error(
                     place,
-                    format!("`{}`: `{line}` is not a name with an address", fields.at("extra_hosts")),
+                    format!("`{}`: `{line}` is not a name with an address", fields.path_of("extra_hosts")),
                 )
                 .help("write `nas.lan=192.168.1.5`");
             continue;
@@ -201,10 +204,10 @@ fn device(item: &Node, path: &str, findings: &mut Findings) -> Option<DeviceMapp
         }
         None => {
             let mut fields = Fields::of(item, item.place, path, findings)?;
-            let host = needed_word(&mut fields, "source", findings);
-            let target = word(&mut fields, "target", findings);
-            let permissions = word(&mut fields, "permissions", findings);
-            close(fields, "source target permissions", findings);
+            let host = required_string(&mut fields, "source", findings);
+            let target = string(&mut fields, "target", findings);
+            let permissions = string(&mut fields, "permissions", findings);
+            reject_unknown_keys(fields, "source target permissions", findings);
             (host?.0, target, permissions)
         }
     };

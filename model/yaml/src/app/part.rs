@@ -7,13 +7,13 @@ use super::mounts::{self, MountDraft};
 use super::part_names::PartNames;
 use super::project::ComposeProject;
 use super::values::{
-    child, children, close, duration, flag, integer, no_effect, parsed, pass_over, placed_word, placed_words,
-    word, yes_or_no,
+    child, children, duration, flag, ignore_keys, integer, optional_flag, parsed, placed_string,
+    placed_strings, reject_unknown_keys, string, warn_no_effect,
 };
 use super::{build, instances, networks, options, port_lines, resources};
 use crate::diagnostics::{Findings, Place};
 use crate::fields::Fields;
-use crate::service::{STOP_MAX_MS, argv};
+use crate::service::{STOP_GRACE_MAX_MS, argv};
 use crate::yaml_tree::{Key, Node, Value};
 use std::collections::BTreeMap;
 use thermidor_model::spec::{
@@ -108,38 +108,38 @@ pub(super) fn read(
     add_implied_dependencies(&mut fields, names, &mut draft, findings);
 
     for (keys, reason) in WITHOUT_EFFECT {
-        pass_over(&mut fields, keys, reason, findings);
+        ignore_keys(&mut fields, keys, reason, findings);
     }
     fields.refuse(&["provider", "models"], RUN_IT_ITSELF, findings);
     let instead = "make it a service, and wait for it with `condition: service_completed_successfully`";
     fields.refuse(&["pre_start"], instead, findings);
     fields.take("profiles");
-    close(fields, KEYS, findings);
+    reject_unknown_keys(fields, KEYS, findings);
     Some(draft)
 }
 
 fn stop_grace_s(fields: &mut Fields<'_>, findings: &mut Findings) -> u64 {
     let place = fields.place_of("stop_grace_period").unwrap_or(fields.place);
     let given_ms = duration(fields, "stop_grace_period", findings).unwrap_or(STOP_DEFAULT_MS);
-    if given_ms > STOP_MAX_MS {
+    if given_ms > STOP_GRACE_MAX_MS {
         findings.notice(place, "`stop_grace_period` counts as 1h, the longest that a move may wait");
     }
-    given_ms.min(STOP_MAX_MS).div_ceil(1000)
+    given_ms.min(STOP_GRACE_MAX_MS).div_ceil(1000)
 }
 
 fn health(service: &mut Fields<'_>, findings: &mut Findings) -> Option<HealthSpec> {
     let (key, node) = service.take_entry("healthcheck")?;
-    let mut fields = Fields::of(node, key.place, &service.at("healthcheck"), findings)?;
+    let mut fields = Fields::of(node, key.place, &service.path_of("healthcheck"), findings)?;
     let test = match fields.take("test") {
         None => Vec::new(),
         Some(Node { value: Value::Text(line), .. }) => vec!["CMD-SHELL".to_string(), line.clone()],
         Some(node) => {
-            let test = argv(node, &fields.at("test"), findings).unwrap_or_default();
+            let test = argv(node, &fields.path_of("test"), findings).unwrap_or_default();
             if test.first().is_some_and(|first| !matches!(first.as_str(), "CMD" | "CMD-SHELL" | "NONE")) {
                 findings
                     .error(
                         node.place,
-                        format!("`{}` must begin with CMD, CMD-SHELL or NONE", fields.at("test")),
+                        format!("`{}` must begin with CMD, CMD-SHELL or NONE", fields.path_of("test")),
                     )
                     .help("write [\"CMD\", \"program\", \"argument\"], or one line of shell");
             }
@@ -155,8 +155,12 @@ fn health(service: &mut Fields<'_>, findings: &mut Findings) -> Option<HealthSpe
         retries: integer(&mut fields, "retries", findings).unwrap_or(0),
     };
 
-    pass_over(&mut fields, "start_interval", "it is not passed on", findings);
-    close(fields, "test interval timeout retries start_period start_interval disable", findings);
+    ignore_keys(&mut fields, "start_interval", "it is not passed on", findings);
+    reject_unknown_keys(
+        fields,
+        "test interval timeout retries start_period start_interval disable",
+        findings,
+    );
     Some(spec)
 }
 
@@ -173,12 +177,12 @@ fn hooks(
         }
         hooks.push(Hook {
             command: command(&mut fields, "command", findings).unwrap_or_default(),
-            user: word(&mut fields, "user", findings),
+            user: string(&mut fields, "user", findings),
             privileged: flag(&mut fields, "privileged", findings),
-            working_dir: word(&mut fields, "working_dir", findings),
+            working_dir: string(&mut fields, "working_dir", findings),
             environment: plain_pairs(&mut fields, "environment", project, findings),
         });
-        close(fields, "command user privileged working_dir environment", findings);
+        reject_unknown_keys(fields, "command user privileged working_dir environment", findings);
     }
     hooks
 }
@@ -206,14 +210,14 @@ fn read_deployment(
         (None, _) if has_policy => Restart::Always,
         (None, _) => Restart::default(),
     };
-    pass_over(&mut policy, "delay window", "Thermidor has its own pauses", findings);
-    close(policy, "condition max_attempts delay window", findings);
+    ignore_keys(&mut policy, "delay window", "Thermidor has its own pauses", findings);
+    reject_unknown_keys(policy, "condition max_attempts delay window", findings);
 
     let swarm_keys = "mode endpoint_mode labels placement update_config rollback_config";
     for (key, _) in swarm_keys.split(' ').filter_map(|key| deploy.take_entry(key)) {
-        no_effect(key.place, &format!("deploy.{}", key.text), "that is for Swarm", findings);
+        warn_no_effect(key.place, &format!("deploy.{}", key.text), "that is for Swarm", findings);
     }
-    close(deploy, "replicas resources restart_policy", findings);
+    reject_unknown_keys(deploy, "replicas resources restart_policy", findings);
     scale.or(replicas)
 }
 
@@ -242,14 +246,16 @@ fn dependencies(
 
     let mut dependencies = BTreeMap::new();
     for (key, node) in all.take_all() {
-        let Some(mut fields) = Fields::of(node, key.place, &all.at(&key.text), findings) else { continue };
+        let Some(mut fields) = Fields::of(node, key.place, &all.path_of(&key.text), findings) else {
+            continue;
+        };
         let condition = parsed(&mut fields, "condition", expected, parse_condition, findings);
         let dependency = Dependency {
             condition: condition.unwrap_or(Condition::Started),
-            is_optional: yes_or_no(&mut fields, "required", findings) == Some(false),
+            is_optional: optional_flag(&mut fields, "required", findings) == Some(false),
             restarts: flag(&mut fields, "restart", findings),
         };
-        close(fields, "condition required restart", findings);
+        reject_unknown_keys(fields, "condition required restart", findings);
 
         let is_off = names.without_instance.contains(&key.text)
             || (dependency.is_optional && names.of_other_profiles.contains_key(&key.text));
@@ -268,15 +274,15 @@ fn add_implied_dependencies(
     findings: &mut Findings,
 ) {
     let started = |restarts: bool| Dependency { condition: Condition::Started, is_optional: false, restarts };
-    for (link, place) in placed_words(fields, "links", findings) {
+    for (link, place) in placed_strings(fields, "links", findings) {
         let (name, alias) = link.split_once(':').unwrap_or((link.as_str(), link.as_str()));
-        let Some(other) = names.part(name, place, &fields.at("links"), findings) else { continue };
+        let Some(other) = names.part(name, place, &fields.path_of("links"), findings) else { continue };
         draft.spec.depends_on.entry(other.clone()).or_insert(started(true));
         draft.links.push((other, alias.to_string()));
     }
 
-    let path = fields.at("volumes_from");
-    for (line, place) in placed_words(fields, "volumes_from", findings) {
+    let path = fields.path_of("volumes_from");
+    for (line, place) in placed_strings(fields, "volumes_from", findings) {
         let name = line.trim_end_matches(":ro").trim_end_matches(":rw");
         let other = match name.strip_prefix("container:") {
             Some(container) => names.container(container, place, &path, findings),
@@ -292,8 +298,8 @@ fn add_implied_dependencies(
         namespace_owners.push(other.clone());
     }
     for (key, mode) in [("pid", &mut draft.spec.options.pid), ("ipc", &mut draft.spec.options.ipc)] {
-        let Some((given, place)) = placed_word(fields, key, findings) else { continue };
-        let other = names.sharing(&given, place, &fields.at(key), findings);
+        let Some((given, place)) = placed_string(fields, key, findings) else { continue };
+        let other = names.namespace_owner(&given, place, &fields.path_of(key), findings);
         *mode = Some(other.as_ref().map_or(given, |other| format!("service:{other}")));
         namespace_owners.extend(other);
     }

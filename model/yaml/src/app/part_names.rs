@@ -150,8 +150,13 @@ impl PartNames {
     }
 
     /// Resolves `service:NAME` or `container:NAME`. Returns `None` without an error for any other mode.
-    #[deprecated = "sharing=>namespace_owner"]
-    pub fn sharing(&self, mode: &str, place: Place, path: &str, findings: &mut Findings) -> Option<PartName> {
+    pub fn namespace_owner(
+        &self,
+        mode: &str,
+        place: Place,
+        path: &str,
+        findings: &mut Findings,
+    ) -> Option<PartName> {
         match mode.split_once(':')? {
             ("service", name) => self.part(name, place, path, findings),
             ("container", name) => self.container(name, place, path, findings),

@@ -6,7 +6,7 @@ use super::part::{self, PartDraft};
 use super::part_names::PartNames;
 use super::project::ComposeProject;
 use super::shared_folders::SharedFolder;
-use super::values::{child, close};
+use super::values::{child, reject_unknown_keys};
 use super::variables::{refuse_secrets, refuse_secrets_of_service};
 use super::{build, contents, instances, load, on_demand, ports, shared_networks};
 use crate::diagnostics::{Findings, Place};
@@ -45,7 +45,7 @@ pub(super) fn read(
         child(&mut top, section, findings);
     }
     top.refuse(&["models"], part::RUN_IT_ITSELF, findings);
-    close(top, "name include services networks volumes configs secrets", findings);
+    reject_unknown_keys(top, "name include services networks volumes configs secrets", findings);
 
     // Each active part is read by itself first.
     let mut networks = BTreeMap::new();
@@ -248,7 +248,7 @@ fn stop_grace_s(spec: &AppSpec, order: &[PartName]) -> u64 {
 }
 
 fn warn_of_unused_variables(project: &ComposeProject<'_>, entry: &AppEntry, findings: &mut Findings) {
-    for name in project.unnamed.borrow().iter().filter(|name| !name.starts_with("COMPOSE_")) {
+    for name in project.unused_variables.borrow().iter().filter(|name| !name.starts_with("COMPOSE_")) {
         findings.sum_up(entry.place, "no file of the project uses these of `environment:`: %", name.as_str());
     }
 }

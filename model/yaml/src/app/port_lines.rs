@@ -1,7 +1,7 @@
 //! Reads a part's `ports:` and `expose:`, as its Compose file has them.
 
 use super::project::ComposeProject;
-use super::values::{no_effect, pass_over, placed_words};
+use super::values::{ignore_keys, placed_strings, warn_no_effect};
 use crate::compose_syntax::{PortError, WrittenPort, port_line};
 use crate::diagnostics::{Findings, Place};
 use crate::fields::Fields;
@@ -25,7 +25,7 @@ pub(super) fn read(
     project: &ComposeProject<'_>,
     findings: &mut Findings,
 ) -> Vec<FilePort> {
-    let path = fields.at("ports");
+    let path = fields.path_of("ports");
     let mut ports = Vec::new();
     for item in fields.take_items("ports", findings) {
         let Some(line) = port_line(item, &path, "target published host_ip protocol", take_unused, findings)
@@ -46,7 +46,7 @@ pub(super) fn read(
 }
 
 fn take_unused(fields: &mut Fields<'_>, findings: &mut Findings) {
-    pass_over(fields, "mode", "ports are published on the home's address", findings);
+    ignore_keys(fields, "mode", "ports are published on the home's address", findings);
     // These keys only describe the port.
     fields.take("name");
     fields.take("app_protocol");
@@ -84,11 +84,11 @@ pub(super) fn exposed(
     findings: &mut Findings,
 ) -> Vec<u16> {
     let mut ports = Vec::new();
-    for (line, place) in placed_words(fields, "expose", findings) {
+    for (line, place) in placed_strings(fields, "expose", findings) {
         match ports_of_line(&line, place) {
             Ok(range) if project.spend(range.len(), place, findings).is_none() => return Vec::new(),
             Ok(range) => ports.extend(range.filter(|port| !port.udp).map(|port| port.target)),
-            Err(error) => no_effect(place, &format!("expose: {line}"), &error.to_string(), findings),
+            Err(error) => warn_no_effect(place, &format!("expose: {line}"), &error.to_string(), findings),
         }
     }
     ports

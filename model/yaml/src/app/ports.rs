@@ -71,7 +71,7 @@ pub(super) fn publish(
         for port in &draft.ports {
             let kind = reach(port, home_ip);
             let change = changes.iter().find(|(change, changed_kind)| {
-                *changed_kind == kind && change.names(port.ip, number(port), port.udp)
+                *changed_kind == kind && change.applies_to(port.ip, number(port), port.udp)
             });
             let published = match (obstacle, change, kind) {
                 (Some(sentence), ..) => {
@@ -156,7 +156,7 @@ fn matched_changes<'e>(
         let usable = drafts.values().filter(|draft| obstacle(&draft.spec.network, networks).is_none());
         let named = usable
             .flat_map(|draft| &draft.ports)
-            .filter(|port| change.names(port.ip, number(port), port.udp));
+            .filter(|port| change.applies_to(port.ip, number(port), port.udp));
         match named.map(|port| reach(port, home_ip)).min() {
             Some(kind) => changes.push((change, kind)),
             None => {

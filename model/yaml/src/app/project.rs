@@ -69,8 +69,7 @@ pub(super) struct ComposeProject<'a> {
     /// The variables that home.yaml gives.
     pub given: Variables,
     /// The variables of `given` that no file has mentioned yet.
-    #[deprecated = "unnamed=>unused_variables"]
-    pub unnamed: RefCell<BTreeSet<String>>,
+    pub unused_variables: RefCell<BTreeSet<String>>,
     /// [`MachinePath::unset`], by the position of the mount.
     pub unset_in_sources: BTreeMap<Place, Vec<String>>,
     /// The files that the parts read so far have under `env_file:`, each as [`Self::whole`] gives it.
@@ -90,7 +89,7 @@ impl<'a> ComposeProject<'a> {
             own: Rc::default(),
             scopes: BTreeMap::new(),
             given: given.clone(),
-            unnamed: RefCell::new(given.keys().cloned().collect()),
+            unused_variables: RefCell::new(given.keys().cloned().collect()),
             unset_in_sources: BTreeMap::new(),
             env_files_of_parts: RefCell::default(),
             env_example: None,
@@ -113,8 +112,12 @@ impl<'a> ComposeProject<'a> {
     }
 
     /// Spends the weight of these variables, and returns them if the budget allows.
-    #[deprecated = "counted=>spend_on_variables"]
-    pub fn counted(&self, variables: Variables, place: Place, findings: &mut Findings) -> Option<Variables> {
+    pub fn spend_on_variables(
+        &self,
+        variables: Variables,
+        place: Place,
+        findings: &mut Findings,
+    ) -> Option<Variables> {
         let weight = variables.values().map(|value| text_weight(value)).sum();
         self.spend(weight, place, findings)?;
         Some(variables)
@@ -154,7 +157,7 @@ impl<'a> ComposeProject<'a> {
 
     fn text(&self, path: &str) -> Result<String, FileError> {
         let text = (self.inputs.files)(&self.without_tilde(path))?;
-        self.unnamed.borrow_mut().retain(|name| !text.contains(name.as_str()));
+        self.unused_variables.borrow_mut().retain(|name| !text.contains(name.as_str()));
         Ok(text)
     }
 
@@ -194,7 +197,7 @@ impl<'a> ComposeProject<'a> {
         for (path, place) in files.iter().filter(|(path, _)| path != "/dev/null") {
             let Some(text) = self.read(path, *place, findings) else { continue };
             let own = read_env_text(path, &text, *place, outer, &all, findings);
-            all.extend(self.counted(own, *place, findings).unwrap_or_default());
+            all.extend(self.spend_on_variables(own, *place, findings).unwrap_or_default());
         }
         all
     }

@@ -1,7 +1,8 @@
 //! Reads the memory, processors and GPUs of a part, from its own keys and from `deploy.resources:`, which wins.
 
 use super::values::{
-    child, children, close, flag, integer, parsed, pass_over, size, size_or_unlimited, word, words,
+    child, children, flag, ignore_keys, integer, parsed, reject_unknown_keys, size, size_or_unlimited,
+    string, strings,
 };
 use crate::diagnostics::Findings;
 use crate::fields::{Fields, items};
@@ -40,7 +41,7 @@ pub(super) fn read(
     options.cpus_max =
         positive(&mut limits, "cpus", findings).or(positive(service, "cpus", findings)).or(by_quota);
     options.cpu_shares = integer::<u32>(service, "cpu_shares", findings).filter(|shares| *shares > 0);
-    options.cpuset = word(service, "cpuset", findings);
+    options.cpuset = string(service, "cpuset", findings);
     let pids = integer::<i64>(&mut limits, "pids", findings).or(integer(service, "pids_limit", findings));
     options.pids_limit = pids.filter(|count| *count != 0);
 
@@ -49,10 +50,10 @@ pub(super) fn read(
         options.device_requests.push(device_request(fields, findings));
     }
 
-    pass_over(&mut reserved, "cpus generic_resources", "only memory and devices are reserved", findings);
-    close(limits, "cpus memory pids", findings);
-    close(reserved, "memory devices", findings);
-    close(resources, "limits reservations", findings);
+    ignore_keys(&mut reserved, "cpus generic_resources", "only memory and devices are reserved", findings);
+    reject_unknown_keys(limits, "cpus memory pids", findings);
+    reject_unknown_keys(reserved, "memory devices", findings);
+    reject_unknown_keys(resources, "limits reservations", findings);
 }
 
 fn memory(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option<u64> {
@@ -60,7 +61,7 @@ fn memory(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option
     let bytes = size(fields, key, findings)?;
     if bytes < MEMORY_MIN_BYTES {
         findings
-            .error(place, format!("`{}` is {bytes} bytes: it must be at least 6m", fields.at(key)))
+            .error(place, format!("`{}` is {bytes} bytes: it must be at least 6m", fields.path_of(key)))
             .help("a bare number is bytes; write `512m` or `2g`");
     }
     Some(bytes)
@@ -73,7 +74,7 @@ fn positive(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Opti
 }
 
 fn gpus(service: &mut Fields<'_>, findings: &mut Findings) -> Vec<DeviceRequestSpec> {
-    let path = service.at("gpus");
+    let path = service.path_of("gpus");
     let Some(node) = service.take("gpus") else { return Vec::new() };
 
     let mut requests = Vec::new();
@@ -96,15 +97,15 @@ fn device_request(mut fields: Fields<'_>, findings: &mut Findings) -> DeviceRequ
     let read =
         |given: &str| if given.eq_ignore_ascii_case("all") { Some(-1) } else { given.parse::<i64>().ok() };
     let count = parsed(&mut fields, "count", "a number or `all`", read, findings);
-    let device_ids = words(&mut fields, "device_ids", findings);
+    let device_ids = strings(&mut fields, "device_ids", findings);
     let request = DeviceRequestSpec {
-        driver: word(&mut fields, "driver", findings),
+        driver: string(&mut fields, "driver", findings),
         count: count.or(device_ids.is_empty().then_some(-1)),
         device_ids,
-        capabilities: words(&mut fields, "capabilities", findings),
+        capabilities: strings(&mut fields, "capabilities", findings),
     };
 
-    pass_over(&mut fields, "options", "a device's options are not passed on", findings);
-    close(fields, "driver count device_ids capabilities", findings);
+    ignore_keys(&mut fields, "options", "a device's options are not passed on", findings);
+    reject_unknown_keys(fields, "driver count device_ids capabilities", findings);
     request
 }

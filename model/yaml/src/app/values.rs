@@ -2,7 +2,7 @@
 //! that is not set leaves, counts as not given.
 
 use crate::diagnostics::{Findings, Place};
-use crate::fields::{Fields, text, unknown};
+use crate::fields::{Fields, report_unknown_key, text};
 use crate::yaml_tree::{Value, whole_number};
 use std::ops::RangeInclusive;
 use thermidor_model::spec::size_bytes;
@@ -12,67 +12,61 @@ pub(super) const OVERRIDE_FILE: &str = "in a file of your own that `compose:` li
 
 /// The mapping at a key; it is empty if the key is missing.
 pub(super) fn child<'n>(fields: &mut Fields<'n>, key: &str, findings: &mut Findings) -> Fields<'n> {
-    let path = fields.at(key);
+    let path = fields.path_of(key);
     let given = fields.take_entry(key).and_then(|(key, node)| Fields::of(node, key.place, &path, findings));
     given.unwrap_or_else(|| Fields::empty(fields.place, &path))
 }
 
 /// The mappings of the list at a key.
 pub(super) fn children<'n>(fields: &mut Fields<'n>, key: &str, findings: &mut Findings) -> Vec<Fields<'n>> {
-    let path = fields.at(key);
+    let path = fields.path_of(key);
     let all = fields.take_items(key, findings);
     all.iter().filter_map(|item| Fields::of(item, item.place, &path, findings)).collect()
 }
 
 /// Reports all keys that are left as unknown, except extensions. `known` lists the valid keys, separated by spaces.
-#[deprecated = "close=>reject_unknown_keys"]
-pub(crate) fn close(mut fields: Fields<'_>, known: &str, findings: &mut Findings) {
+pub(crate) fn reject_unknown_keys(mut fields: Fields<'_>, known: &str, findings: &mut Findings) {
     let known: Vec<&str> = known.split_whitespace().collect();
     for (key, _) in fields.take_all().into_iter().filter(|(key, _)| !key.text.starts_with("x-")) {
-        unknown(key, &fields.path, &known, findings);
+        report_unknown_key(key, &fields.path, &known, findings);
     }
 }
 
 /// Adds a key to the notice that lists what has no effect.
-#[deprecated = "no_effect=>warn_no_effect"]
-pub(super) fn no_effect(place: Place, what: &str, reason: &str, findings: &mut Findings) {
+pub(super) fn warn_no_effect(place: Place, what: &str, reason: &str, findings: &mut Findings) {
     findings.sum_up(place, "without effect: %", format!("`{what}` ({reason})"));
 }
 
 /// Takes `keys`, which are separated by spaces, and warns that they have no effect.
-#[deprecated = "pass_over=>ignore_keys"]
-pub(super) fn pass_over(fields: &mut Fields<'_>, keys: &str, reason: &str, findings: &mut Findings) {
+pub(super) fn ignore_keys(fields: &mut Fields<'_>, keys: &str, reason: &str, findings: &mut Findings) {
     for (key, _) in keys.split_whitespace().filter_map(|key| fields.take_entry(key)) {
-        no_effect(key.place, &key.text, reason, findings);
+        warn_no_effect(key.place, &key.text, reason, findings);
     }
 }
 
 /// The string at a key with its position, unless it is missing or empty.
-#[deprecated = "placed_word=>placed_string"]
-pub(crate) fn placed_word(
+pub(crate) fn placed_string(
     fields: &mut Fields<'_>,
     key: &str,
     findings: &mut Findings,
 ) -> Option<(String, Place)> {
     let node = fields.take(key)?;
-    let given = text(node, &fields.at(key), findings)?;
+    let given = text(node, &fields.path_of(key), findings)?;
     (!given.is_empty()).then(|| (given.to_string(), node.place))
 }
 
-#[deprecated = "word=>string"]
-pub(crate) fn word(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option<String> {
-    placed_word(fields, key, findings).map(|(given, _)| given)
+pub(crate) fn string(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option<String> {
+    placed_string(fields, key, findings).map(|(given, _)| given)
 }
 
 /// Like `placed_string`, but reports an error if the key is missing or empty.
-#[deprecated = "needed_word=>required_string"]
-pub(crate) fn needed_word(
+pub(crate) fn required_string(
     fields: &mut Fields<'_>,
     key: &str,
     findings: &mut Findings,
 ) -> Option<(String, Place)> {
     let problems_before = findings.problems.len();
-    let given = placed_word(fields, key, findings);
+    let given = placed_string(fields, key, findings);
     if given.is_none() && findings.problems.len() == problems_before {
         findings.error(fields.place, format!("`{}` needs `{key}:`", fields.path));
     }
@@ -80,8 +74,7 @@ pub(crate) fn needed_word(
 }
 
 /// The strings of a list with their positions, without empty and repeated ones.
-#[deprecated = "placed_words=>placed_strings"]
-pub(super) fn placed_words(
+pub(super) fn placed_strings(
     fields: &mut Fields<'_>,
     key: &str,
     findings: &mut Findings,
@@ -95,9 +88,8 @@ pub(super) fn placed_words(
     strings
 }
 
-#[deprecated = "words=>strings"]
-pub(super) fn words(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Vec<String> {
-    placed_words(fields, key, findings).into_iter().map(|(given, _)| given).collect()
+pub(super) fn strings(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Vec<String> {
+    placed_strings(fields, key, findings).into_iter().map(|(given, _)| given).collect()
 }
 
 /// Parses the value at a key with `read`. If that fails, the error says that the value must be `expected`.
@@ -108,10 +100,10 @@ pub(crate) fn parsed<T>(
     read: impl Fn(&str) -> Option<T>,
     findings: &mut Findings,
 ) -> Option<T> {
-    let (given, place) = placed_word(fields, key, findings)?;
+    let (given, place) = placed_string(fields, key, findings)?;
     let value = read(given.trim());
     if value.is_none() {
-        findings.error(place, format!("`{}` must be {expected}, not `{given}`", fields.at(key)));
+        findings.error(place, format!("`{}` must be {expected}, not `{given}`", fields.path_of(key)));
     }
     value
 }
@@ -124,20 +116,19 @@ fn parse_bool(given: &str) -> Option<bool> {
     }
 }
 
-#[deprecated = "yes_or_no=>optional_flag"]
-pub(crate) fn yes_or_no(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option<bool> {
+pub(crate) fn optional_flag(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> Option<bool> {
     parsed(fields, key, "true or false", parse_bool, findings)
 }
 
 /// A boolean that is false unless it is given.
 pub(super) fn flag(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> bool {
-    yes_or_no(fields, key, findings).unwrap_or(false)
+    optional_flag(fields, key, findings).unwrap_or(false)
 }
 
 /// Whether a volume, network, config or secret is `external:`, and its name in Docker if that is given.
 pub(super) fn external(fields: &mut Fields<'_>, findings: &mut Findings) -> (bool, Option<String>) {
-    let name = word(fields, "name", findings);
-    let path = fields.at("external");
+    let name = string(fields, "name", findings);
+    let path = fields.path_of("external");
     let Some(node) = fields.take("external") else { return (false, name) };
 
     if let Value::Text(given) = &node.value {
@@ -148,8 +139,8 @@ pub(super) fn external(fields: &mut Fields<'_>, findings: &mut Findings) -> (boo
     }
 
     let Some(mut older_form) = Fields::of(node, node.place, &path, findings) else { return (true, name) };
-    let name = word(&mut older_form, "name", findings).or(name);
-    close(older_form, "name", findings);
+    let name = string(&mut older_form, "name", findings).or(name);
+    reject_unknown_keys(older_form, "name", findings);
     (true, name)
 }
 

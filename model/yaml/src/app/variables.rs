@@ -41,8 +41,7 @@ pub(super) fn secret_marker(name: &SecretName) -> String {
 }
 
 /// The variables of the process that every project sees.
-#[deprecated = "of_process=>process_variables"]
-pub(super) fn of_process(inputs: &SpecInputs<'_>) -> Variables {
+pub(super) fn process_variables(inputs: &SpecInputs<'_>) -> Variables {
     // The caller has added the variables of the `.env` beside home.yaml, and has reported that file's errors.
     let of_home = (inputs.files)(".env")
         .ok()
@@ -87,7 +86,7 @@ pub(super) fn interpolate(
                         .help("write each $ of it as $$");
                 }
                 Ok(expanded) => {
-                    findings.variables.note(text, variables, &expanded.unset);
+                    findings.variables.record(text, variables, &expanded.unset);
                     if let Some(path) = example
                         && !expanded.unset.is_empty()
                     {
@@ -121,16 +120,16 @@ pub(super) fn read_env_text(
     earlier: &Variables,
     findings: &mut Findings,
 ) -> Variables {
-    if has_nul(path, text, place, findings) {
+    if refuse_nul(path, text, place, findings) {
         return Variables::new();
     }
 
     let (variables, error) = match parse_env_file_after(text, outer, earlier) {
         Ok(content) => {
             for line in text.lines().filter(|line| !line.trim_start().starts_with('#')) {
-                findings.variables.note_set(line, outer);
+                findings.variables.record_set(line, outer);
             }
-            findings.variables.note("", outer, &content.unset);
+            findings.variables.record("", outer, &content.unset);
             for name in content.unset {
                 findings.sum_up(place, UNSET, name);
             }
@@ -146,8 +145,7 @@ pub(super) fn read_env_text(
 }
 
 /// Reports a file that contains NUL, with which secrets are marked, and returns whether it does.
-#[deprecated = "has_nul=>refuse_nul"]
-pub(super) fn has_nul(path: &str, text: &str, place: Place, findings: &mut Findings) -> bool {
+pub(super) fn refuse_nul(path: &str, text: &str, place: Place, findings: &mut Findings) -> bool {
     let contains_nul = text.contains('\0');
     if contains_nul {
         findings.error(place, format!("{path} is not text: it contains the character NUL"));

@@ -35,8 +35,7 @@ const COMPOSE_KEYS: [(&str, &str); 12] = [
 ];
 
 /// Adds the changes of all apps, including services that become apps and apps that become services.
-#[deprecated = "of_home=>compare_apps"]
-pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
+pub(super) fn compare_apps(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
     let none = BTreeMap::new();
     let before = old.map_or(&none, |old| &old.services);
     let removed: Vec<(&ServiceName, &AppSpec)> = before
@@ -89,7 +88,7 @@ pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out
 /// Compares the keys of an app's entry in home.yaml.
 fn compare_entry(name: &ServiceName, was: &ServiceSpec, now: &ServiceSpec, out: &mut Difference) {
     let lan = |s: &ServiceSpec| optional_text(&s.lan, bool::to_string);
-    out.field(format!("apps.{name}.lan"), lan(was), lan(now), APP_RESTARTS);
+    out.compare_field(format!("apps.{name}.lan"), lan(was), lan(now), APP_RESTARTS);
     compare_common_keys(&format!("apps.{name}"), was, now, out);
 }
 
@@ -116,9 +115,14 @@ fn compare_app(name: &ServiceName, was: &AppSpec, now: &AppSpec, state: &State, 
         out.remove(what(part), part_text(spec), format!("{APP_RESTARTS}; its data stays in the volume"));
     }
 
-    out.field(what("host.shared"), listed(&was.shared_paths), listed(&now.shared_paths), "");
-    out.field(what("sync_writes"), was.sync_writes.to_string(), now.sync_writes.to_string(), APP_RESTARTS);
-    out.field(what("auto_update"), was.auto_update.to_string(), now.auto_update.to_string(), "");
+    out.compare_field(what("host.shared"), listed(&was.shared_paths), listed(&now.shared_paths), "");
+    out.compare_field(
+        what("sync_writes"),
+        was.sync_writes.to_string(),
+        now.sync_writes.to_string(),
+        APP_RESTARTS,
+    );
+    out.compare_field(what("auto_update"), was.auto_update.to_string(), now.auto_update.to_string(), "");
     let loopback = |app: &AppSpec| {
         listed(
             app.loopback_ports
@@ -126,16 +130,16 @@ fn compare_app(name: &ServiceName, was: &AppSpec, now: &AppSpec, state: &State, 
                 .map(|(part, port)| format!("{} to {part}:{}", port.published, port.target)),
         )
     };
-    out.field(what("ports on 127.0.0.1"), loopback(was), loopback(now), "");
-    let accepted = |app: &AppSpec| listed(app.accepted.iter().map(|caveat| caveat.word()));
-    out.field(what("accept"), accepted(was), accepted(now), "");
+    out.compare_field(what("ports on 127.0.0.1"), loopback(was), loopback(now), "");
+    let accepted = |app: &AppSpec| listed(app.accepted.iter().map(|caveat| caveat.as_str()));
+    out.compare_field(what("accept"), accepted(was), accepted(now), "");
     for ended in was.caveats.difference(&now.caveats).filter(|caveat| !now.accepted.contains(*caveat)) {
-        out.push(Kind::Changed, what(ended.word()), "", "", "it is no longer a to-do");
+        out.push(Kind::Changed, what(ended.as_str()), "", "", "it is no longer a to-do");
     }
-    out.field(what("once"), listed(&was.once), listed(&now.once), "");
+    out.compare_field(what("once"), listed(&was.once), listed(&now.once), "");
 
-    by_name(&what("networks"), &was.networks, &now.networks, |_| APP_RESTARTS, out);
-    by_name(&what("inactive"), &was.on_demand, &now.on_demand, |_| "only for `thermidor run`", out);
+    compare_by_name(&what("networks"), &was.networks, &now.networks, |_| APP_RESTARTS, out);
+    compare_by_name(&what("inactive"), &was.on_demand, &now.on_demand, |_| "only for `thermidor run`", out);
 
     let both = now.contents.iter().filter_map(|(at, content)| Some((at, was.contents.get(at)?, content)));
     for (at, before, content) in both {
@@ -191,8 +195,14 @@ fn compare_part(
     out: &mut Difference,
 ) {
     let image = |part: &PartSpec| part.image.clone().unwrap_or_default();
-    out.field(format!("{what}.image"), image(was), image(now), APP_RESTARTS);
-    by_name(&format!("{what}.environment"), &was.environment, &now.environment, |_| own_consequence, out);
+    out.compare_field(format!("{what}.image"), image(was), image(now), APP_RESTARTS);
+    compare_by_name(
+        &format!("{what}.environment"),
+        &was.environment,
+        &now.environment,
+        |_| own_consequence,
+        out,
+    );
     compare_sets(format!("{what}.ports"), &was.ports, &now.ports, port_text, "", out);
 
     let had = &was.options.devices;
@@ -216,12 +226,11 @@ fn compare_part(
         _ if OWN_KEYS.contains(&key) => own_consequence,
         _ => APP_RESTARTS,
     };
-    by_name(what, &others(was), &others(now), consequence, out);
+    compare_by_name(what, &others(was), &others(now), consequence, out);
 }
 
 /// Compares two maps, and shows only the names that differ, since the values may be secret.
-#[deprecated = "by_name=>compare_by_name"]
-pub(super) fn by_name<T: PartialEq>(
+pub(super) fn compare_by_name<T: PartialEq>(
     what: &str,
     was: &BTreeMap<String, T>,
     now: &BTreeMap<String, T>,
@@ -317,27 +326,27 @@ fn compare_mounts(
                     "{APP_RESTARTS} without its own copy, which stays at {at} in its volume. To share what it has \
                      written, copy that out first"
                 );
-                out.lose(what, mount_text(old, before), to, consequence);
+                out.push_loss(what, mount_text(old, before), to, consequence);
             }
             None if matches!(before.source, MountSource::Shared { .. }) && before.source != mount.source => {
                 let consequence = format!(
                     "{APP_RESTARTS} without the files that it has there now: they stay in the shared folder's volume"
                 );
-                out.lose(what, mount_text(old, before), to, consequence);
+                out.push_loss(what, mount_text(old, before), to, consequence);
             }
             Some(at) => {
                 let consequence = format!(
                     "{APP_RESTARTS} without the data that it has there now: that stays at {at} in its volume, and is \
                      back with the former name"
                 );
-                out.lose(what, mount_text(old, before), to, consequence);
+                out.push_loss(what, mount_text(old, before), to, consequence);
             }
             None if leaves_data_outside(before, mount) => {
                 let consequence = format!(
                     "{APP_RESTARTS} with what its volume has or gets for that path, which may be older than what it has \
                      there now"
                 );
-                out.lose(what, mount_text(old, before), to, consequence);
+                out.push_loss(what, mount_text(old, before), to, consequence);
             }
             None => out.push(Kind::Changed, what, mount_text(old, before), to, APP_RESTARTS),
         }

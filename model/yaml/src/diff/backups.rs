@@ -7,11 +7,10 @@ use thermidor_model::spec::{HomeSpec, ServiceSpec};
 use thermidor_model::{ServiceName, State};
 
 /// Compares the backups of the home and of its services. A service that only follows the home gets no line of its own.
-#[deprecated = "of_home=>compare_backups"]
-pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
+pub(super) fn compare_backups(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
     let was = old.and_then(|old| old.backup.inherited.clone());
     let now = &new.backup.inherited;
-    out.field("backup".into(), optional_text(&was, backup_text), optional_text(now, backup_text), "");
+    out.compare_field("backup".into(), optional_text(&was, backup_text), optional_text(now, backup_text), "");
 
     let home_retention = (retention(was.as_ref()), retention(now.as_ref()));
     if now.is_some() {
@@ -23,7 +22,7 @@ pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Differen
         let path = format!("{}.{name}.backup", if service.app.is_some() { "apps" } else { "services" });
         if !(follows_home(former, old) && follows_home(service, new)) {
             let text = |service: &ServiceSpec| optional_text(&service.backup, backup_text);
-            out.field(path.clone(), text(former), text(service), "");
+            out.compare_field(path.clone(), text(former), text(service), "");
         }
 
         let own = (retention(former.backup.as_ref()), retention(service.backup.as_ref()));
@@ -33,7 +32,7 @@ pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Differen
 
         if former.backup.is_none() && service.backup.is_none() {
             let text = |spec: &HomeSpec| if spec.backup.declined.contains(name) { "none" } else { "" };
-            out.field(path, text(old).into(), text(new).into(), "");
+            out.compare_field(path, text(old).into(), text(new).into(), "");
         }
     }
 }
@@ -50,8 +49,7 @@ fn follows_home(service: &ServiceSpec, home: &HomeSpec) -> bool {
 }
 
 /// What happens to the backups of the service `name` when it is renamed to `heir`.
-#[deprecated = "of_renamed=>renamed_consequence"]
-pub(super) fn of_renamed(
+pub(super) fn renamed_consequence(
     name: &ServiceName,
     was: &ServiceSpec,
     heir: &ServiceName,
@@ -89,8 +87,8 @@ fn retention(backup: Option<&BackupSpec>) -> Retention {
 
 fn compare_retention(what: String, (was, now): (Retention, Retention), out: &mut Difference) {
     if now.is_shorter_than(was) {
-        out.lose(what, was.to_string(), now.to_string(), "older backups are deleted");
+        out.push_loss(what, was.to_string(), now.to_string(), "older backups are deleted");
     } else {
-        out.field(what, was.to_string(), now.to_string(), "");
+        out.compare_field(what, was.to_string(), now.to_string(), "");
     }
 }

@@ -122,8 +122,7 @@ impl Difference {
     }
 
     /// Adds the change of a value by which something is lost.
-    #[deprecated = "lose=>push_loss"]
-    pub(super) fn lose(
+    pub(super) fn push_loss(
         &mut self,
         what: impl Into<String>,
         from: impl Into<String>,
@@ -137,8 +136,7 @@ impl Difference {
     }
 
     /// Compares one field, and adds a change if it differs.
-    #[deprecated = "field=>compare_field"]
-    pub(super) fn field(&mut self, what: String, from: String, to: String, consequence: &str) {
+    pub(super) fn compare_field(&mut self, what: String, from: String, to: String, consequence: &str) {
         if from == to {
             return;
         }

@@ -1,6 +1,6 @@
 //! Changes of the keys for making heat, each key by itself.
 
-use super::value_text::{line, listed, sensor};
+use super::value_text::{command_line, listed, sensor};
 use super::{Difference, optional_text};
 use thermidor_model::backup::Window;
 use thermidor_model::heat::Omission;
@@ -13,14 +13,13 @@ use thermidor_model::{RadiatorName, State};
 
 const ELEMENT_REMOVED: &str = "the heater is no longer switched: see that it is off";
 
-#[deprecated = "of_home=>compare_home"]
-pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
+pub(super) fn compare_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
     let none = HomeHeating::default();
     let was = old.map_or(&none, |old| &old.heating);
     for ((key, from), (_, to)) in home_keys(was).into_iter().zip(home_keys(&new.heating)) {
         let consequence =
             if key == "filler" && from.is_empty() { "radiators use power to make heat" } else { "" };
-        out.field(key.into(), from, to, consequence);
+        out.compare_field(key.into(), from, to, consequence);
     }
 
     for omission in Omission::all_in(new, state) {
@@ -30,8 +29,7 @@ pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out
     }
 }
 
-#[deprecated = "of_time_zone=>compare_time_zone"]
-pub(super) fn of_time_zone(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
+pub(super) fn compare_time_zone(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Difference) {
     let from = old.and_then(|old| old.time_zone.clone()).unwrap_or_default();
     let to = new.time_zone.clone().unwrap_or_default();
     let consequence = if to.is_empty() {
@@ -39,11 +37,10 @@ pub(super) fn of_time_zone(old: Option<&HomeSpec>, new: &HomeSpec, out: &mut Dif
     } else {
         "schedules and all other times of day follow it"
     };
-    out.field("time_zone".into(), from, to, consequence);
+    out.compare_field("time_zone".into(), from, to, consequence);
 }
 
-#[deprecated = "of_radiator=>compare_radiator"]
-pub(super) fn of_radiator(
+pub(super) fn compare_radiator(
     name: &RadiatorName,
     was: &RadiatorHeating,
     now: &RadiatorHeating,
@@ -51,13 +48,12 @@ pub(super) fn of_radiator(
 ) {
     for ((key, from), (_, to)) in radiator_keys(was).into_iter().zip(radiator_keys(now)) {
         let consequence = if key == "element" && to.is_empty() { ELEMENT_REMOVED } else { "" };
-        out.field(format!("radiators.{name}.{key}"), from, to, consequence);
+        out.compare_field(format!("radiators.{name}.{key}"), from, to, consequence);
     }
 }
 
 /// What follows when the file no longer names a member.
-#[deprecated = "of_removed_member=>removed_member_consequence"]
-pub(super) fn of_removed_member(old: Option<&HomeSpec>, radiator: &RadiatorSpec) -> &'static str {
+pub(super) fn removed_member_consequence(old: Option<&HomeSpec>, radiator: &RadiatorSpec) -> &'static str {
     if radiator.sensor.is_some() && old.is_some_and(|old| old.makes_heat(radiator)) {
         "stays a member, and runs services until `thermidor leave`; its heating and frost protection end"
     } else {
@@ -108,7 +104,7 @@ fn radiator_keys(heating: &RadiatorHeating) -> KeyTexts {
         ("comfort.away", amount(heating.away_c, "°C")),
         ("comfort.minimum", amount(heating.minimum_c, "°C")),
         ("comfort.surplus", amount(heating.surplus_c, "°C")),
-        ("comfort.disinfect", optional_text(&heating.disinfect_every_s, |s| duration_text(s * 1000))),
+        ("comfort.disinfect", optional_text(&heating.disinfect_interval_s, |s| duration_text(s * 1000))),
         ("air.co2", optional_text(&air.co2, sensor)),
         ("air.humidity", optional_text(&air.humidity, sensor)),
         ("air.window", optional_text(&air.window, sensor)),
@@ -177,7 +173,9 @@ fn element(element: &ElementSpec) -> String {
             let token = optional_text(token, |secret| format!(", token secret:{}", secret.0));
             format!("on {on}, off {off}{body}{token}")
         }
-        SwitchSpec::Command { on, off } => format!("command, on {}, off {}", line(on), line(off)),
+        SwitchSpec::Command { on, off } => {
+            format!("command, on {}, off {}", command_line(on), command_line(off))
+        }
     };
 
     let reports = optional_text(&element.reports, |from| format!(", reports {}", sensor(from)));

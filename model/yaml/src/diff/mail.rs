@@ -13,7 +13,7 @@ pub(super) fn compare(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Diff
     compare_domains(path, was, now, out);
     let elsewhere =
         "mail programs must connect to the new name; `thermidor mail dns` shows the records to change";
-    out.field(what("hostname"), was.hostname.clone(), now.hostname.clone(), elsewhere);
+    out.compare_field(what("hostname"), was.hostname.clone(), now.hostname.clone(), elsewhere);
 
     compare_accounts(path, was, now, out);
     compare_shared_addresses(path, was, now, out);
@@ -22,7 +22,7 @@ pub(super) fn compare(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Diff
     compare_send_limit(what("send_limit"), was.features.send_limit, now.features.send_limit, out);
     let from = exact_size_text(was.message_max_bytes);
     let to = exact_size_text(now.message_max_bytes);
-    out.field(what("message_max"), from, to, "");
+    out.compare_field(what("message_max"), from, to, "");
     compare_dots_in_folders(
         what("dots_in_folders"),
         was.features.dots_in_folders,
@@ -35,22 +35,22 @@ pub(super) fn compare(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Diff
         None if mail.features.acme => "acme".into(),
         None => String::new(),
     };
-    out.field(what("certificate"), certificate(was), certificate(now), "");
+    out.compare_field(what("certificate"), certificate(was), certificate(now), "");
 
     compare_switches(path, &was.features, &now.features, out);
     compare_junk(path, &was.features.junk, &now.features.junk, out);
     compare_routes(path, &was.features, &now.features, out);
-    let probed = |mail: &MailSpec| duration_text(mail.probe_every_s * 1000);
-    out.field(what("probe_every"), probed(was), probed(now), "");
+    let probed = |mail: &MailSpec| duration_text(mail.probe_interval_s * 1000);
+    out.compare_field(what("probe_every"), probed(was), probed(now), "");
 }
 
 fn compare_domains(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Difference) {
     let is_kept = |domain: &str| now.all_domains().any(|kept| kept == domain);
     let gone = |domain: &str| format!("mail to addresses at {domain} is refused; the mailboxes stay");
     if is_kept(&was.domain) {
-        out.field(format!("{path}.domain"), was.domain.clone(), now.domain.clone(), "");
+        out.compare_field(format!("{path}.domain"), was.domain.clone(), now.domain.clone(), "");
     } else {
-        out.lose(format!("{path}.domain"), &was.domain, &now.domain, gone(&was.domain));
+        out.push_loss(format!("{path}.domain"), &was.domain, &now.domain, gone(&was.domain));
     }
 
     for domain in was.features.domains.difference(&now.features.domains) {
@@ -112,8 +112,18 @@ fn compare_accounts(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Differ
         };
 
         let reopens = |mail: &MailSpec| if mail.features.reopened.contains(name) { "true" } else { "" };
-        out.field(format!("{}.reopen", at(name)), reopens(was).to_owned(), reopens(now).to_owned(), "");
-        out.field(format!("{}.password", at(name)), secret(&before.password), secret(&account.password), "");
+        out.compare_field(
+            format!("{}.reopen", at(name)),
+            reopens(was).to_owned(),
+            reopens(now).to_owned(),
+            "",
+        );
+        out.compare_field(
+            format!("{}.password", at(name)),
+            secret(&before.password),
+            secret(&account.password),
+            "",
+        );
         for alias in before.aliases.difference(&account.aliases) {
             out.remove(format!("{}.aliases", at(name)), alias, mail_to(alias, now));
         }
@@ -133,7 +143,7 @@ fn compare_quota(what: String, was: Option<u64>, now: Option<u64>, out: &mut Dif
     let text = |bytes: Option<u64>| bytes.map_or_else(String::new, exact_size_text);
     let consequence =
         if is_tighter { "a mailbox that is larger keeps its mail, but gets no more" } else { "" };
-    out.field(what, text(was), text(now), consequence);
+    out.compare_field(what, text(was), text(now), consequence);
 }
 
 fn compare_send_limit(what: String, was: Option<u32>, now: Option<u32>, out: &mut Difference) {
@@ -144,7 +154,7 @@ fn compare_send_limit(what: String, was: Option<u32>, now: Option<u32>, out: &mu
     };
     let consequence =
         if now == Some(0) { "whoever steals a password can send any amount of spam" } else { "" };
-    out.field(what, text(was), text(now), consequence);
+    out.compare_field(what, text(was), text(now), consequence);
 }
 
 fn compare_dots_in_folders(what: String, was: bool, now: bool, out: &mut Difference) {
@@ -156,7 +166,7 @@ fn compare_dots_in_folders(what: String, was: bool, now: bool, out: &mut Differe
     };
     let consequence =
         format!("{names}, also in Sieve rules; restart mail programs, which may download subfolders again");
-    out.field(what, text(was), text(now), &consequence);
+    out.compare_field(what, text(was), text(now), &consequence);
 }
 
 fn compare_shared_addresses(path: &str, was: &MailSpec, now: &MailSpec, out: &mut Difference) {
@@ -165,13 +175,13 @@ fn compare_shared_addresses(path: &str, was: &MailSpec, now: &MailSpec, out: &mu
     for alias in before.aliases.keys().chain(after.aliases.keys()).collect::<BTreeSet<_>>() {
         let to = |features: &MailFeatures| features.aliases.get(alias).map(listed).unwrap_or_default();
         let consequence = if after.aliases.contains_key(alias) { String::new() } else { mail_to(alias, now) };
-        out.field(format!("{path}.aliases.{alias}"), to(before), to(after), &consequence);
+        out.compare_field(format!("{path}.aliases.{alias}"), to(before), to(after), &consequence);
     }
 
     for domain in before.catch_all.keys().chain(after.catch_all.keys()).collect::<BTreeSet<_>>() {
         let to = |features: &MailFeatures| features.catch_all.get(domain).cloned().unwrap_or_default();
         let consequence = if to(after).is_empty() { "mail to unknown names is refused" } else { "" };
-        out.field(format!("{path}.catch_all.{domain}"), to(before), to(after), consequence);
+        out.compare_field(format!("{path}.catch_all.{domain}"), to(before), to(after), consequence);
     }
 }
 
@@ -186,7 +196,7 @@ fn compare_switches(path: &str, was: &MailFeatures, now: &MailFeatures, out: &mu
     ];
     let text = |is_on: bool| if is_on { "true".to_string() } else { String::new() };
     for (key, was, now, without) in all {
-        out.field(format!("{path}.{key}"), text(was), text(now), if now { "" } else { without });
+        out.compare_field(format!("{path}.{key}"), text(was), text(now), if now { "" } else { without });
     }
 
     let on_by_default = [
@@ -195,7 +205,12 @@ fn compare_switches(path: &str, was: &MailFeatures, now: &MailFeatures, out: &mu
     ];
     let text = |is_off: bool| if is_off { "false".to_string() } else { String::new() };
     for (key, was_off, is_off, without) in on_by_default {
-        out.field(format!("{path}.{key}"), text(was_off), text(is_off), if is_off { without } else { "" });
+        out.compare_field(
+            format!("{path}.{key}"),
+            text(was_off),
+            text(is_off),
+            if is_off { without } else { "" },
+        );
     }
 }
 
@@ -214,9 +229,9 @@ fn compare_junk(path: &str, was: &JunkSpec, now: &JunkSpec, out: &mut Difference
     {
         let what = format!("{path}.expire.{key}");
         if now.is_some_and(|now| was.is_none_or(|was| now < was)) {
-            out.lose(what, text(was), text(now), "messages are deleted after that time in the folder");
+            out.push_loss(what, text(was), text(now), "messages are deleted after that time in the folder");
         } else {
-            out.field(what, text(was), text(now), "");
+            out.compare_field(what, text(was), text(now), "");
         }
     }
 }
@@ -224,7 +239,7 @@ fn compare_junk(path: &str, was: &JunkSpec, now: &JunkSpec, out: &mut Difference
 fn compare_routes(path: &str, was: &MailFeatures, now: &MailFeatures, out: &mut Difference) {
     let relays = |features: &MailFeatures| features.relays.iter().map(relay).collect::<Vec<_>>().join("; ");
     let direct = if now.relays.is_empty() { "all mail is sent from the home's own address" } else { "" };
-    out.field(format!("{path}.relay"), relays(was), relays(now), direct);
+    out.compare_field(format!("{path}.relay"), relays(was), relays(now), direct);
 
     let records = match &now.dns {
         None => "the records stay as they are, and are no longer checked",
@@ -232,7 +247,7 @@ fn compare_routes(path: &str, was: &MailFeatures, now: &MailFeatures, out: &mut 
         Some(_) => "the home writes the records of mail there",
     };
     let text = |features: &MailFeatures| features.dns.as_ref().map_or_else(String::new, dns);
-    out.field(format!("{path}.dns"), text(was), text(now), records);
+    out.compare_field(format!("{path}.dns"), text(was), text(now), records);
 
     for (key, was, now) in
         [("held_by", &was.held_by, &now.held_by), ("holds_for", &was.holds_for, &now.holds_for)]

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 use thermidor_model::State;
-use thermidor_model::mail::dns_providers::{WITHDRAWN_ADVICE, withdrawal};
+use thermidor_model::mail::dns_providers::{WITHDRAWN_ADVICE, withdrawal_reason};
 use thermidor_model::spec::{HomeSpec, MailFeatures, MailSpec, RecipeSpec, ServiceSpec, nearest};
 use thermidor_model::state::MailAccount;
 
-#[deprecated = "of_home=>check_home"]
-pub(super) fn of_home(new: &HomeSpec, state: &State) -> Vec<String> {
+pub(super) fn check_home(new: &HomeSpec, state: &State) -> Vec<String> {
     let mut refusals = Vec::new();
     let renamed = state.renamed(new);
     for (name, service) in &new.services {
@@ -28,7 +27,7 @@ pub(super) fn of_home(new: &HomeSpec, state: &State) -> Vec<String> {
 /// Refuses a DNS provider that was withdrawn. A home that has such a provider already may keep its entry.
 fn withdrawn_provider(path: &str, service: &ServiceSpec, state: &State) -> Option<String> {
     let provider = service.dns_provider()?;
-    let reason = withdrawal(&provider.name)?;
+    let reason = withdrawal_reason(&provider.name)?;
     let mut present = state.spec().into_iter().flat_map(|home| home.services.values());
     let is_kept = present.any(|service| service.dns_provider() == Some(provider));
     (!is_kept).then(|| format!("`{path}.dns.provider`: {reason}: {WITHDRAWN_ADVICE}"))

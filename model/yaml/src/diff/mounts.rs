@@ -46,8 +46,7 @@ fn source_folder(mount: &MountSpec) -> String {
 }
 
 /// Lists the volumes that a service gets or loses, and what happens to their data.
-#[deprecated = "mounts=>compare_mounts"]
-pub(super) fn mounts(
+pub(super) fn compare_mounts(
     name: &ServiceName,
     was: &ServiceSpec,
     now: &ServiceSpec,
@@ -90,8 +89,12 @@ pub(super) fn mounts(
 }
 
 /// What happens to the volumes of a removed service that other services get.
-#[deprecated = "handed_on=>handover_consequence"]
-pub(super) fn handed_on(name: &ServiceName, was: &ServiceSpec, new: &HomeSpec, state: &State) -> String {
+pub(super) fn handover_consequence(
+    name: &ServiceName,
+    was: &ServiceSpec,
+    new: &HomeSpec,
+    state: &State,
+) -> String {
     let volumes: BTreeSet<_> = was.volumes.iter().map(|mount| &mount.volume).collect();
     let mut text = String::new();
     for volume in volumes {

@@ -28,7 +28,7 @@ pub fn separate_networks(spec: &mut HomeSpec, state: &State, plan: &mut Differen
                 None => ". Without `mem_limit` it gets at most three quarters of a radiator's memory",
             };
             let consequence = format!("{RESTARTS}, and then reaches {loss}{memory}");
-            plan.lose(format!("services.{name}"), "shared network", "its own", consequence);
+            plan.push_loss(format!("services.{name}"), "shared network", "its own", consequence);
         }
     }
 }

@@ -8,8 +8,7 @@ use thermidor_model::{RadiatorName, ServiceName, State};
 
 type Group<'a> = BTreeSet<&'a ServiceName>;
 
-#[deprecated = "of_home=>compare_groups"]
-pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
+pub(super) fn compare_groups(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
     let before = old.map(HomeSpec::groups).unwrap_or_default();
     let now = new.groups();
     let bonds = new.bonds();

@@ -23,7 +23,9 @@ pub(super) fn sensor(sensor: &SensorSpec) -> String {
             parts.push(valid(stale_s));
             parts.join(", ")
         }
-        SensorSpec::Command { argv, stale_s } => format!("command {}, {}", line(argv), valid(stale_s)),
+        SensorSpec::Command { argv, stale_s } => {
+            format!("command {}, {}", command_line(argv), valid(stale_s))
+        }
         SensorSpec::File { path, stale_s } => format!("file {path}, {}", valid(stale_s)),
         SensorSpec::Mqtt { topic, path, stale_s } => {
             if path.is_empty() {
@@ -68,8 +70,7 @@ pub(super) fn comfort(comfort: &ComfortSpec) -> String {
 }
 
 /// A command as typed, with quotes where a word needs them. An empty command, which removes the image's, is `[]`.
-#[deprecated = "line=>command_line"]
-pub(super) fn line(words: &[String]) -> String {
+pub(super) fn command_line(words: &[String]) -> String {
     if words.is_empty() {
         return "[]".into();
     }
@@ -98,7 +99,7 @@ pub(super) fn health(health: &HealthSpec) -> String {
     let health = health.with_defaults();
     format!(
         "{}, every {} for at most {}, {} tries, from {} on",
-        line(&health.test),
+        command_line(&health.test),
         duration_text(health.interval_ms),
         duration_text(health.timeout_ms),
         health.retries,

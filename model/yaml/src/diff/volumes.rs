@@ -6,8 +6,7 @@ use thermidor_model::spec::units::size_text;
 use thermidor_model::spec::{HomeSpec, VolumeSpec, exact_size_text};
 use thermidor_model::{State, VolumeName};
 
-#[deprecated = "of_home=>compare_volumes"]
-pub(super) fn of_home(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
+pub(super) fn compare_volumes(old: Option<&HomeSpec>, new: &HomeSpec, state: &State, out: &mut Difference) {
     let none = BTreeMap::new();
     let before = old.map_or(&none, |o| &o.volumes);
     for (name, volume) in &new.volumes {
@@ -44,18 +43,18 @@ fn compare_volume(name: &VolumeName, was: &VolumeSpec, now: &VolumeSpec, out: &m
     let what = |key: &str| format!("volumes.{name}.{key}");
     // A smaller size is refused if the volume has grown beyond it, so here it has not.
     let grows = if now.size_bytes > was.size_bytes { "it grows" } else { "it has not grown to the old size" };
-    out.field(what("size"), exact_size_text(was.size_bytes), exact_size_text(now.size_bytes), grows);
+    out.compare_field(what("size"), exact_size_text(was.size_bytes), exact_size_text(now.size_bytes), grows);
 
     let from = was.replicas.to_string();
     let to = now.replicas.to_string();
     match was.replicas.saturating_sub(now.replicas) {
-        0 => out.field(what("replicas"), from, to, "its data is copied"),
-        1 => out.lose(what("replicas"), from, to, "one copy of its data is deleted"),
-        fewer => out.lose(what("replicas"), from, to, format!("{fewer} copies of its data are deleted")),
+        0 => out.compare_field(what("replicas"), from, to, "its data is copied"),
+        1 => out.push_loss(what("replicas"), from, to, "one copy of its data is deleted"),
+        fewer => out.push_loss(what("replicas"), from, to, format!("{fewer} copies of its data are deleted")),
     }
 
-    out.field(what("durability"), was.durability.to_string(), now.durability.to_string(), "");
+    out.compare_field(what("durability"), was.durability.to_string(), now.durability.to_string(), "");
     let degraded = |volume: &VolumeSpec| value_text::on_degraded(volume.on_degraded).to_string();
-    out.field(what("on_degraded"), degraded(was), degraded(now), "");
-    out.field(what("driver"), was.driver.to_string(), now.driver.to_string(), "");
+    out.compare_field(what("on_degraded"), degraded(was), degraded(now), "");
+    out.compare_field(what("driver"), was.driver.to_string(), now.driver.to_string(), "");
 }

@@ -9,8 +9,7 @@ use crate::yaml_tree::{Key, Node, Value};
 use thermidor_model::spec::{CertificateSpec, SecretName};
 
 /// Prefix of the names of secrets that `apply` creates for certificate keys.
-#[deprecated = "CERTIFICATE_KEYS=>CERTIFICATE_KEY_PREFIX"]
-pub const CERTIFICATE_KEYS: &str = "certificate/key-of-";
+pub const CERTIFICATE_KEY_PREFIX: &str = "certificate/key-of-";
 
 /// Reads `certificate:`, a chain in a file beside home.yaml, and its key as a sealed secret or in a file too.
 /// `apply` checks whether the two belong together, and the dates.
@@ -29,10 +28,10 @@ pub(super) fn read(
     }
 
     let mut fields = Fields::of(node, key.place, PATH, findings)?;
-    let chain = fields.need("chain", "fullchain.pem", findings);
+    let chain = fields.require("chain", "fullchain.pem", findings);
     let example = "such as certbot's fullchain.pem";
     let chain_pem = chain.and_then(|n| certificate_file(n, "certificate.chain", example, inputs, findings));
-    let given = fields.need("key", "secret:mail/certificate-key", findings);
+    let given = fields.require("key", "secret:mail/certificate-key", findings);
     let given = given.and_then(|n| Some((n, non_empty_text(n, "certificate.key", findings)?)));
     fields.finish(&["chain", "key"], findings);
 
@@ -53,6 +52,6 @@ pub(super) fn read(
 
     // Another chain gets another secret, so that chain and key change together.
     let hash = blake3::hash(chain_pem.as_bytes()).to_hex();
-    let name = SecretName(format!("{CERTIFICATE_KEYS}{}", &hash[..16]));
+    let name = SecretName(format!("{CERTIFICATE_KEY_PREFIX}{}", &hash[..16]));
     Some(CertificateSpec { chain_pem, key: name, key_file: Some(given.to_string()) })
 }

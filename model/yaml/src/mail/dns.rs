@@ -2,7 +2,7 @@
 
 use super::relays::relay_address;
 use crate::diagnostics::Findings;
-use crate::fields::{Fields, non_empty_text, text, unknown};
+use crate::fields::{Fields, non_empty_text, report_unknown_key, text};
 use crate::secret_reference::password;
 use crate::yaml_tree::{Key, Node, Value};
 use std::collections::BTreeMap;
@@ -30,7 +30,7 @@ pub(crate) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) 
     let mut known = vec!["provider", "addresses", "resolver"];
     let named = match fields.take("provider") {
         None => Some(None),
-        Some(node) => read_provider(node, &fields.at("provider"), findings),
+        Some(node) => read_provider(node, &fields.path_of("provider"), findings),
     };
     let provider = named.flatten().map(|provider| {
         known.extend(provider.keys.iter().map(|key| key.name));
@@ -44,7 +44,7 @@ pub(crate) fn read(key: &Key, node: &Node, path: &str, findings: &mut Findings) 
         }
         // If the provider is unknown, its keys are not reported as further mistakes.
         if named.is_some() {
-            unknown(key, path, &known, findings);
+            report_unknown_key(key, path, &known, findings);
         }
     }
     Some(DnsSpec { provider, addresses, resolver })
@@ -70,10 +70,10 @@ fn provider_keys(provider: &Provider, fields: &mut Fields<'_>, findings: &mut Fi
     let mut values = BTreeMap::new();
     let mut secrets = BTreeMap::new();
     for key in provider.keys {
-        let path = fields.at(key.name);
+        let path = fields.path_of(key.name);
         let example = key.example;
         let node =
-            if key.required { fields.need(key.name, example, findings) } else { fields.take(key.name) };
+            if key.required { fields.require(key.name, example, findings) } else { fields.take(key.name) };
         let Some(node) = node else { continue };
 
         if key.secret {
@@ -94,7 +94,7 @@ fn provider_keys(provider: &Provider, fields: &mut Fields<'_>, findings: &mut Fi
 }
 
 fn addresses(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<IpAddr> {
-    let path = fields.at("addresses");
+    let path = fields.path_of("addresses");
     let mut addresses = Vec::new();
     for (given, place) in fields.take_texts("addresses", findings) {
         match given.trim().parse::<IpAddr>().ok().filter(|ip| !ip.is_unspecified() && !ip.is_multicast()) {

@@ -20,7 +20,7 @@ pub(super) fn read(fields: &mut Fields<'_>, has_filter: bool, findings: &mut Fin
     let forwarders = read_list(fields, FORWARDERS, &empty, has_filter, findings);
     let mut junk = JunkSpec { allow, block, forwarders, junk_days: None, trash_days: None };
 
-    let path = fields.at("expire");
+    let path = fields.path_of("expire");
     if let Some((key, node)) = fields.take_entry("expire")
         && let Some(mut expire) = Fields::of(node, key.place, &path, findings)
     {
@@ -39,7 +39,7 @@ fn read_list(
     has_filter: bool,
     findings: &mut Findings,
 ) -> BTreeSet<String> {
-    let path = fields.at(key);
+    let path = fields.path_of(key);
     let mut senders = BTreeSet::new();
     let Some(node) = fields.take(key) else { return senders };
 

@@ -13,7 +13,7 @@ use super::yaml_tree::{Node, Value};
 use std::collections::BTreeSet;
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::{
-    HomeSpec, MailFeatures, MailSpec, PROBE_EVERY_DEFAULT_S, PortSpec, RecipeSpec, mail_domain,
+    HomeSpec, MailFeatures, MailSpec, PROBE_INTERVAL_DEFAULT_S, PortSpec, RecipeSpec, mail_domain,
 };
 
 /// The ports of SMTP, submissions, submission and IMAPS.
@@ -61,17 +61,17 @@ pub(super) fn read(
     inputs: &SpecInputs<'_>,
     findings: &mut Findings,
 ) -> Option<MailSpec> {
-    let domain = fields.read_needed("domain", "example.org", host_name, findings);
-    let hostname = fields.take("hostname").map(|n| host_name(n, &fields.at("hostname"), findings));
+    let domain = fields.read_required("domain", "example.org", host_name, findings);
+    let hostname = fields.take("hostname").map(|n| host_name(n, &fields.path_of("hostname"), findings));
     let message_max_bytes = match fields.take("message_max") {
-        Some(node) => size(node, &fields.at("message_max"), 64 << 10..=1 << 30, findings),
+        Some(node) => size(node, &fields.path_of("message_max"), 64 << 10..=1 << 30, findings),
         None => Some(MESSAGE_DEFAULT_BYTES),
     };
     let probe_every_s = match fields.take("probe_every") {
         Some(node) => {
-            duration(node, &fields.at("probe_every"), 5_000..=86_400_000, findings).map(|ms| ms / 1000)
+            duration(node, &fields.path_of("probe_every"), 5_000..=86_400_000, findings).map(|ms| ms / 1000)
         }
-        None => Some(PROBE_EVERY_DEFAULT_S),
+        None => Some(PROBE_INTERVAL_DEFAULT_S),
     };
 
     let mut features = switches(&mut fields, findings);
@@ -89,7 +89,8 @@ pub(super) fn read(
 
     features.junk = junk::read(&mut fields, features.spam_filter, findings);
     features.relays = relays::read(&mut fields, &domains, inputs, findings);
-    features.dns = fields.take_entry("dns").and_then(|(k, n)| dns::read(k, n, &fields.at("dns"), findings));
+    features.dns =
+        fields.take_entry("dns").and_then(|(k, n)| dns::read(k, n, &fields.path_of("dns"), findings));
     features.held_by = friends(&mut fields, "held_by", findings);
     features.holds_for = friends(&mut fields, "holds_for", findings);
 
@@ -112,7 +113,7 @@ pub(super) fn read(
         accounts,
         message_max_bytes: message_max_bytes?,
         certificate: certificate?,
-        probe_every_s: probe_every_s?,
+        probe_interval_s: probe_every_s?,
         features: Box::new(features),
     })
 }
@@ -144,7 +145,7 @@ fn host_name(node: &Node, path: &str, findings: &mut Findings) -> Option<String>
 }
 
 fn other_domains(fields: &mut Fields<'_>, first: Option<&str>, findings: &mut Findings) -> BTreeSet<String> {
-    let path = fields.at("domains");
+    let path = fields.path_of("domains");
     let mut domains = BTreeSet::new();
     for item in fields.take_items("domains", findings) {
         let Some(domain) = host_name(item, &path, findings) else { continue };
@@ -161,7 +162,7 @@ fn other_domains(fields: &mut Fields<'_>, first: Option<&str>, findings: &mut Fi
 
 /// Reads a list of homes. Whether they are friends is checked later, against the home's state.
 fn friends(fields: &mut Fields<'_>, key: &str, findings: &mut Findings) -> BTreeSet<HomeName> {
-    let path = fields.at(key);
+    let path = fields.path_of(key);
     let mut homes = BTreeSet::new();
     for (given, place) in fields.take_texts(key, findings) {
         let Some(friend) = name::<HomeName>(given, place, findings) else { continue };

@@ -39,7 +39,7 @@ pub(super) fn read(
     findings: &mut Findings,
 ) -> BTreeMap<String, MailAccountSpec> {
     let mut book = AddressBook { domains, claims: Vec::new() };
-    let path = fields.at("accounts");
+    let path = fields.path_of("accounts");
     let mut accounts = BTreeMap::new();
     let declared = entries(fields.take("accounts"), &path, findings);
 
@@ -61,7 +61,7 @@ pub(super) fn read(
 
     features.aliases = book.shared_aliases(fields, findings);
     if let Some(node) = fields.take("catch_all") {
-        features.catch_all = book.catch_all(node, &fields.at("catch_all"), findings);
+        features.catch_all = book.catch_all(node, &fields.path_of("catch_all"), findings);
     }
     features.quota_bytes = quota(fields, findings);
     features.send_limit = send_limit(fields, findings);
@@ -81,7 +81,7 @@ fn quota(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<u64> {
 /// may be sent.
 fn send_limit(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<u32> {
     let node = fields.take("send_limit")?;
-    let path = fields.at("send_limit");
+    let path = fields.path_of("send_limit");
     let given = text(node, &path, findings)?.trim();
     if given == "none" {
         return Some(0);
@@ -132,8 +132,8 @@ impl AddressBook<'_> {
 
         let suggested_name = format!("mail/{}", key.text);
         let password = fields
-            .need("password", &format!("secret:{suggested_name}"), findings)
-            .and_then(|n| password(n, &fields.at("password"), &suggested_name, findings));
+            .require("password", &format!("secret:{suggested_name}"), findings)
+            .and_then(|n| password(n, &fields.path_of("password"), &suggested_name, findings));
 
         let mut aliases = BTreeSet::new();
         for (alias, place) in fields.take_texts("aliases", findings) {
@@ -160,7 +160,7 @@ impl AddressBook<'_> {
         fields: &mut Fields<'_>,
         findings: &mut Findings,
     ) -> BTreeMap<String, BTreeSet<String>> {
-        let path = fields.at("aliases");
+        let path = fields.path_of("aliases");
         let declared = entries(fields.take("aliases"), &path, findings);
         // All names come first, so that one alias can't be taken for an account of another.
         let claim = |(key, _): &(&Key, &Node)| {

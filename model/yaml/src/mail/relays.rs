@@ -21,7 +21,7 @@ pub(super) fn read(
     inputs: &SpecInputs<'_>,
     findings: &mut Findings,
 ) -> Vec<RelaySpec> {
-    let path = fields.at("relay");
+    let path = fields.path_of("relay");
     let nodes: &[Node] = match fields.take("relay") {
         None => &[],
         Some(Node { value: Value::List(listed), .. }) => listed,
@@ -61,16 +61,17 @@ fn relay(
     findings: &mut Findings,
 ) -> Option<RelaySpec> {
     let mut fields = Fields::of(node, node.place, path, findings)?;
-    let address = fields.read_needed("host", "smtp.example.net:587", address, findings);
+    let address = fields.read_required("host", "smtp.example.net:587", address, findings);
     let login = login(&mut fields, findings);
     let used_for = match fields.take("for") {
-        Some(node) => used_for(node, &fields.at("for"), own_domains, findings),
+        Some(node) => used_for(node, &fields.path_of("for"), own_domains, findings),
         None => Some(RelayUse::All),
     };
     let spf = fields.read("spf", spf, findings);
     let example = "such as the authority's root.crt";
-    let root_pem =
-        fields.take("root").and_then(|n| certificate_file(n, &fields.at("root"), example, inputs, findings));
+    let root_pem = fields
+        .take("root")
+        .and_then(|n| certificate_file(n, &fields.path_of("root"), example, inputs, findings));
     fields.finish(&["host", "user", "password", "for", "spf", "root"], findings);
 
     let (host, port) = address?;
@@ -108,10 +109,11 @@ fn address(node: &Node, path: &str, findings: &mut Findings) -> Option<(String, 
 fn login(fields: &mut Fields<'_>, findings: &mut Findings) -> Option<RelayLogin> {
     let user = fields.take("user");
     let password_node = fields.take("password");
-    let password = password_node.and_then(|n| password(n, &fields.at("password"), "mail/relay", findings));
+    let password =
+        password_node.and_then(|n| password(n, &fields.path_of("password"), "mail/relay", findings));
 
     let path = &fields.path;
-    let user_path = fields.at("user");
+    let user_path = fields.path_of("user");
     match (user, password_node) {
         (Some(user), None) => {
             findings

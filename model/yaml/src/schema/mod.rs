@@ -613,7 +613,7 @@ mod tests {
     #[test]
     fn every_reminder_can_be_silenced() {
         let schema = schemars::schema_for!(Reminder);
-        let words = thermidor_model::spec::Reminder::ALL.map(|it| it.word());
+        let words = thermidor_model::spec::Reminder::ALL.map(|it| it.as_str());
         assert_eq!(schema.get("enum"), Some(&serde_json::json!(words)));
     }
 }

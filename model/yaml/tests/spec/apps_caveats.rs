@@ -186,7 +186,7 @@ fn a_network_of_the_machine_a_dropped_login_and_a_written_env_file_are_refused_u
         (&login, "web: wiki.lan", Caveat::NoMiddlewares, "lacks the middleware login@file"),
     ] {
         let files = [("wiki/compose.yaml", compose.as_str()), ("wiki/.env", "")];
-        let line = format!("accept: [ {} ]", caveat.word());
+        let line = format!("accept: [ {} ]", caveat.as_str());
         let plain = format!("wiki: {{ compose: ./wiki, {keys} }}");
         let accepting = format!("wiki: {{ compose: ./wiki, {keys}, {line} }}");
 
@@ -199,7 +199,7 @@ fn a_network_of_the_machine_a_dropped_login_and_a_written_env_file_are_refused_u
         let (unchanged, said) = read_for(&state, &plain, &files).unwrap();
         assert!(said.contains(words) && difference(state.spec(), &unchanged, &state).is_empty(), "{said}");
         assert_eq!(caveats(&unchanged, "wiki"), [caveat]);
-        assert!(difference(Some(&unchanged), &accepted, &state).to_string().contains(caveat.word()));
+        assert!(difference(Some(&unchanged), &accepted, &state).to_string().contains(caveat.as_str()));
     }
 }
 

@@ -3,7 +3,7 @@
 use super::apps::{app, app_with, read, service};
 use std::collections::BTreeMap;
 use thermidor_model::app_start::{PartReport, PartState};
-use thermidor_model::host_needs::tie;
+use thermidor_model::host_needs::tie_reason;
 use thermidor_model::spec::{Arrival, HomeSpec, MountSource, SealedValues, ServiceSpec};
 use thermidor_yaml::differences_from_compose;
 
@@ -220,10 +220,10 @@ fn a_loopback_port_gives_way_to_a_part_on_the_hosts_network() {
 #[test]
 fn heat_does_not_move_an_app_whose_only_storage_is_memory() {
     let with_store = |keys: &str| app(&(service(keys) + "  db: { image: 'valkey/valkey:7' }")).0;
-    assert!(tie(&with_store("")).unwrap().contains("memory of db"));
-    assert_eq!(tie(&with_store("volumes: [ './data:/data' ]")), None);
+    assert!(tie_reason(&with_store("")).unwrap().contains("memory of db"));
+    assert_eq!(tie_reason(&with_store("volumes: [ './data:/data' ]")), None);
     let (bare, _) = app(&service(""));
-    assert_eq!(tie(&bare), None);
+    assert_eq!(tie_reason(&bare), None);
     assert!(
         differences_from_compose(&bare, &ServiceSpec::bare())
             .join("\n")

@@ -52,7 +52,8 @@ fn a_vault_needs_twice_what_it_lends_to_all_friends() {
     let key = PublicKey([1; 32]);
     let identity = FriendIdentity { key, transport: key, generation: 1, addresses: vec![], calls_us: None };
     let words = ["a", "b", "c", "d"].map(String::from);
-    let friend = Friend { identity, words, confirmed_ms: Some(1), claims: None, kit_claims: vec![] };
+    let friend =
+        Friend { identity, words, confirmed_ms: Some(1), claimed_generation: None, kit_claims: vec![] };
     state.friends.insert(HomeName::new("alpes").unwrap(), friend);
     let two = "lend: 50g, friends: { plaine: { lend: 20g } }";
     let warnings = vault(two, "size: 120g").lending_warnings(&state);
@@ -107,7 +108,7 @@ fn a_gateway_knows_that_only_it_leads_to_its_friend() {
             identity,
             words: Default::default(),
             confirmed_ms: Some(1),
-            claims: None,
+            claimed_generation: None,
             kit_claims: vec![],
         };
         State {

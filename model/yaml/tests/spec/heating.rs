@@ -8,7 +8,7 @@ use thermidor_model::spec::{
 };
 use thermidor_model::state::State;
 use thermidor_model::testing::{done, joined};
-use thermidor_yaml::{Entry, adds_only, difference, extended, no_files, parse};
+use thermidor_yaml::{Entry, adds_only, difference, no_files, parse, with_entries};
 
 fn read(text: &str) -> (HomeSpec, Vec<String>) {
     let read = parse(text, "home.yaml", &BTreeMap::new(), &no_files);
@@ -116,7 +116,7 @@ fn every_key_is_read() {
     );
     let tank = &spec.radiators["tank"].heating;
     assert_eq!(
-        (tank.minimum_c, tank.surplus_c, tank.disinfect_every_s),
+        (tank.minimum_c, tank.surplus_c, tank.disinfect_interval_s),
         (Some(40.0), Some(62.0), Some(72 * 3600))
     );
 }
@@ -303,7 +303,7 @@ volumes: { mail: , vault: }
 #[test]
 fn adding_a_service_leaves_the_filler_as_it_is() {
     let entry = Entry { section: "services", lines: vec!["crawl: { image: crawl, heat: elastic }".into()] };
-    let (grown, _) = extended(ALL, &[entry]).unwrap();
+    let (grown, _) = with_entries(ALL, &[entry]).unwrap();
     assert!(adds_only(&read(ALL).0, &read(&grown).0, &"crawl".parse().unwrap()));
 }
 

@@ -62,8 +62,11 @@ fn plan(old: &HomeSpec, new: &HomeSpec) -> thermidor_yaml::Difference {
 fn all_data_inherits_the_backups_of_the_home() {
     let spec = home(TO_USB, "", "");
     for service in ["notes", "album", "media"] {
-        let BackupSpec { every_ms, to, drill_ms, .. } = backup(&spec, service);
-        assert_eq!((*every_ms, to[0].as_str(), *drill_ms), (6 * 3_600_000, "usb", 14 * 86_400_000));
+        let BackupSpec { interval_ms, to, test_restore_interval_ms, .. } = backup(&spec, service);
+        assert_eq!(
+            (*interval_ms, to[0].as_str(), *test_restore_interval_ms),
+            (6 * 3_600_000, "usb", 14 * 86_400_000)
+        );
     }
     assert_eq!(spec.services["clock"].backup, None);
     assert_eq!(Vec::from_iter(&backup(&spec, "album").folders), ["/mnt/disk/photos"]);
@@ -74,7 +77,7 @@ fn all_data_inherits_the_backups_of_the_home() {
 fn a_service_overrides_single_keys_or_opts_out() {
     let spec = home(TO_USB, "backup: { to: [nas], keep: 8w }", "backup: none");
     let notes = backup(&spec, "notes");
-    assert_eq!((notes.every_ms, &notes.to), (6 * 3_600_000, &vec!["nas".parse().unwrap()]));
+    assert_eq!((notes.interval_ms, &notes.to), (6 * 3_600_000, &vec!["nas".parse().unwrap()]));
     assert_eq!(notes.keep, Retention { all_days: 2, daily_days: 31, weekly_days: 56, monthly_days: 56 });
     assert_eq!((&spec.services["album"].backup, spec.services_without_backup().count()), (&None, 0));
 }
@@ -180,7 +183,7 @@ fn without_a_top_level_entry_only_new_services_follow_the_backups_that_the_home_
 
     let grown = applied(home("", own, ""), &stored);
     let album = backup(&grown, "album");
-    assert_eq!((album.every_ms, album.to[0].as_str()), (6 * 3_600_000, "usb"));
+    assert_eq!((album.interval_ms, album.to[0].as_str()), (6 * 3_600_000, "usb"));
     assert_eq!((album.keep, album.exclude.len()), (Retention::default(), 0));
     assert_eq!(Vec::from_iter(&album.folders), ["/mnt/disk/photos"]);
     assert_eq!(grown.services["media"].backup, None, "the home has had it without a backup");

@@ -122,9 +122,9 @@ pub async fn start(data: PathBuf, snapshot_every: Option<u64>) -> Node {
 }
 
 /// Starts a member on a known address, so that all members can restart at once.
-pub async fn start_at(data: PathBuf, listen: SocketAddr, snapshot_every: Option<u64>) -> Node {
+pub async fn start_at(data: PathBuf, listen: SocketAddr, snapshot_interval: Option<u64>) -> Node {
     let handlers = handlers("someone");
-    let options = StartOptions { data, listen, advertise: None, handlers, snapshot_every };
+    let options = StartOptions { data, listen, advertise: None, handlers, snapshot_interval };
     Node::start(options).await.expect("a member starts")
 }
 

@@ -73,7 +73,8 @@ fn line(to: SocketAddr, bytes_a_s: u32, delay: Delay) -> SocketAddr {
 
 async fn start(data: std::path::PathBuf, listen: SocketAddr, advertise: SocketAddr) -> Node {
     let handlers = handlers("someone");
-    let options = StartOptions { data, listen, advertise: Some(advertise), handlers, snapshot_every: None };
+    let options =
+        StartOptions { data, listen, advertise: Some(advertise), handlers, snapshot_interval: None };
     Node::start(options).await.expect("a member starts")
 }
 

@@ -101,13 +101,13 @@ async fn serve(
         tokio::select! {
             biased;
             end = &mut parking => break end,
-            begun = line.wait_for_word() => {
+            begun = line.wait_for_frame() => {
                 begun?;
-                line.hear_client().await?;
+                line.receive_go().await?;
                 client.0.send_replace(true);
             }
             () = tokio::time::sleep(REACHED_INTERVAL) => if client.0.receiver_count() > 0 {
-                line.say_reached().await?;
+                line.report_reached().await?;
             },
         }
     };

@@ -105,26 +105,18 @@ pub struct MailFiles {
 
 #[derive(Debug, thiserror::Error)]
 pub enum SurveyError {
-    #[error("can't read {}: {why}", .path.display())]
-    Unreadable {
-        path: PathBuf,
-        #[deprecated = "why=>error"]
-        why: io::Error,
-    },
+    #[error("can't read {}: {error}", .path.display())]
+    Unreadable { path: PathBuf, error: io::Error },
     /// No file has mail; this is the first one.
-    #[error("{}: {why}", .path.display())]
-    NotMail {
-        path: PathBuf,
-        #[deprecated = "why=>reason"]
-        why: String,
-    },
+    #[error("{}: {reason}", .path.display())]
+    NotMail { path: PathBuf, reason: String },
     #[error("there is no mail in {}", .0.display())]
     Empty(PathBuf),
 }
 
 /// Finds the mail at a path. Fails if there is none at all.
 pub fn survey(path: &Path) -> Result<MailFiles, SurveyError> {
-    let describe = |why| SurveyError::Unreadable { path: path.to_owned(), why };
+    let describe = |error| SurveyError::Unreadable { path: path.to_owned(), error };
     let real = fs::canonicalize(path).map_err(describe)?;
     let name = real.file_name().unwrap_or_default().to_string_lossy().into_owned();
 
@@ -139,8 +131,8 @@ pub fn survey(path: &Path) -> Result<MailFiles, SurveyError> {
 
     if files.files.iter().all(|file| matches!(file.kind, MailFileKind::Other(_))) {
         return Err(match files.files.first() {
-            Some(MailFile { path, kind: MailFileKind::Other(why), .. }) => {
-                SurveyError::NotMail { path: path.clone(), why: why.to_string() }
+            Some(MailFile { path, kind: MailFileKind::Other(error), .. }) => {
+                SurveyError::NotMail { path: path.clone(), reason: error.to_string() }
             }
             _ => SurveyError::Empty(path.to_owned()),
         });

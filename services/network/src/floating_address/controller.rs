@@ -29,8 +29,7 @@ pub enum AddressStatus {
     /// The address is not on this radiator.
     Gone,
     /// The address could not be added or removed, for this reason. The controller tries again.
-    #[deprecated = "Trouble=>Failed"]
-    Trouble(String),
+    Failed(String),
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -99,7 +98,7 @@ async fn run(mut wanted: watch::Receiver<DesiredAddress>, report: mpsc::Sender<A
         let (status, delay) = match apply(&desired, &mut placed, &mut announced, &mut last_round).await {
             Ok(AddressStatus::There) => (AddressStatus::There, Some(RENEW_INTERVAL)),
             Ok(status) => (status, None),
-            Err(e) => (AddressStatus::Trouble(e.to_string()), Some(RETRY_DELAY)),
+            Err(e) => (AddressStatus::Failed(e.to_string()), Some(RETRY_DELAY)),
         };
         if report.send(status).await.is_err() {
             return;

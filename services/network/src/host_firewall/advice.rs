@@ -25,8 +25,7 @@ pub enum Frontend {
 
 impl Frontend {
     /// Returns the advice for opening these ports.
-    #[deprecated = "opening=>advice_for_ports"]
-    pub fn opening(&self, protocol: Protocol, ports: &BTreeSet<u16>) -> String {
+    pub fn advice_for_ports(&self, protocol: Protocol, ports: &BTreeSet<u16>) -> String {
         let protocol = protocol.name();
         let listed = port_range_texts(ports, "-");
         let for_each_rule = |command: &dyn Fn(String) -> String| {
@@ -53,8 +52,7 @@ impl Frontend {
     }
 
     /// Returns the advice for letting the containers of services reach this machine.
-    #[deprecated = "opening_for_containers=>advice_for_containers"]
-    pub fn opening_for_containers(&self) -> Option<String> {
+    pub fn advice_for_containers(&self) -> Option<String> {
         Some(self.advice(match self {
             Self::Ufw { .. } => format!("ufw allow in on {BRIDGES}+"),
             // Docker and Podman put their bridges into a zone that accepts everything.
@@ -65,8 +63,7 @@ impl Frontend {
     }
 
     /// Returns the advice for letting this machine reach the containers of services.
-    #[deprecated = "opening_way_in=>advice_for_way_in"]
-    pub fn opening_way_in(&self) -> Option<String> {
+    pub fn advice_for_way_in(&self) -> Option<String> {
         Some(self.advice(match self {
             Self::Ufw { .. } => format!("ufw allow out on {BRIDGES}+"),
             Self::Firewalld => return None,
@@ -77,8 +74,7 @@ impl Frontend {
 
     /// Returns the advice for letting the containers of services reach the internet, or `None` if the container engine
     /// has to add its rules.
-    #[deprecated = "opening_way_out=>advice_for_way_out"]
-    pub fn opening_way_out(&self) -> Option<String> {
+    pub fn advice_for_way_out(&self) -> Option<String> {
         Some(self.advice(match self {
             Self::Ufw { .. } => format!("ufw route allow in on {BRIDGES}+"),
             Self::Firewalld | Self::Iptables => return None,

@@ -28,8 +28,8 @@ pub(super) const DETACH_KEYS: &str = "ctrl-^,ctrl-@,ctrl-_,ctrl-^,ctrl-_,ctrl-@"
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct UserCommand {
-    #[deprecated = "words=>argv"]
-    pub words: Vec<String>,
+    #[serde(rename = "words")]
+    pub argv: Vec<String>,
     /// The entrypoint, which applies only to a command that gets a container of its own.
     pub entrypoint: Option<String>,
     pub user: Option<String>,
@@ -84,9 +84,9 @@ impl Engine {
 
         let client = self.client().await?;
         let what = "run the command";
-        let timeout = self.config.limits.act;
+        let timeout = self.config.limits.action;
         let config = ExecConfig {
-            cmd: Some(command.words.clone()),
+            cmd: Some(command.argv.clone()),
             user: command.user.clone(),
             working_dir: command.working_dir.clone(),
             env: Some(command.environment.iter().map(|(name, value)| format!("{name}={value}")).collect()),
@@ -127,7 +127,7 @@ impl Engine {
     ) -> Result<(), EngineError> {
         let client = self.client().await?;
         let what = "resize a terminal";
-        let timeout = self.config.limits.ask;
+        let timeout = self.config.limits.query;
         match command {
             CommandId::Exec { id, .. } => {
                 let size = ResizeExecOptions { height: rows, width: columns };

@@ -1,7 +1,7 @@
 //! Stores the epochs of an app's parts with one write. Before the first start in an epoch a file names that epoch, and
 //! when each container was last started. A container that has been started since is of that epoch.
 
-use crate::docker::epoch_file::{Epochs, files};
+use crate::docker::epoch_file::{Epochs, file_error};
 use crate::docker::{ContainerStatus, EngineError};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -41,7 +41,7 @@ impl AppEpochs {
         let before = app.parts.values().map(|part| (part.id.clone(), (part.started_at.clone(), part.epoch)));
         let path = epochs.path(app.service.as_str());
         let record = Self { epoch, before: before.collect() };
-        let bytes = serde_json::to_vec(&record).map_err(|e| files("write", &path, e.into()))?;
-        write_atomic(&path, &bytes).map_err(|e| files("write", &path, e))
+        let bytes = serde_json::to_vec(&record).map_err(|e| file_error("write", &path, e.into()))?;
+        write_atomic(&path, &bytes).map_err(|e| file_error("write", &path, e))
     }
 }

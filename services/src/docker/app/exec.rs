@@ -110,7 +110,7 @@ impl Engine {
             .await?
         {
             ExecEnd::Code(0, output) => Ok(output),
-            ExecEnd::Code(_, output) if !output.is_empty() => Err(ExecError::ToolSaid(output)),
+            ExecEnd::Code(_, output) if !output.is_empty() => Err(ExecError::ToolFailed(output)),
             end => {
                 end.outcome(timeout)?;
                 Ok(String::new())
@@ -179,11 +179,11 @@ impl Engine {
             attach_stderr: Some(true),
             ..Default::default()
         };
-        let id = self.call(what, limits.act, client.create_exec(container, config)).await?.id;
+        let id = self.call(what, limits.action, client.create_exec(container, config)).await?.id;
 
         // Without options the client library would first ask the engine whether the command has a terminal.
         let options = Some(StartExecOptions::default());
-        let started = self.call(what, limits.act, client.start_exec(&id, options)).await?;
+        let started = self.call(what, limits.action, client.start_exec(&id, options)).await?;
 
         tokio::select! {
             biased;

@@ -162,7 +162,7 @@ pub(super) fn remove_holders(placeholders: &Placeholders) -> Result<(), EngineEr
                 removed => removed.map_err(io::Error::from),
             }
         });
-        removed.map_err(|e| epoch_file::files("remove", &root.join(path), e))?;
+        removed.map_err(|e| epoch_file::file_error("remove", &root.join(path), e))?;
     }
 
     let roots: BTreeSet<&Path> = placeholders.keys().map(|(root, _)| root.as_path()).collect();

@@ -63,7 +63,7 @@ impl Engine {
         let what = format!("rename {present} to {wanted}");
         let options = RenameContainerOptionsBuilder::default().name(&wanted).build();
         let renamed = self
-            .call(&what, self.config.limits.act, client.rename_container(&found.inspected.id, options))
+            .call(&what, self.config.limits.action, client.rename_container(&found.inspected.id, options))
             .await;
         match renamed {
             Err(e) if !e.is_temporary() => {

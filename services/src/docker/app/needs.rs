@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_host::mountinfo::{MountEntry, visible_mount};
 use thermidor_model::ServiceName;
-use thermidor_model::folder_observation::FolderLook;
+use thermidor_model::folder_observation::FolderObservation;
 use thermidor_model::host_needs::host_paths;
 use thermidor_model::spec::{AppSpec, DeviceRequestSpec, MountSource};
-use thermidor_volume::host_path::look_at;
+use thermidor_volume::host_path::inspect;
 
 /// How long the engine's description of itself is cached.
 const FACTS_AGE_MAX: Duration = Duration::from_secs(60);
@@ -74,7 +74,7 @@ impl Engine {
     ) -> Result<Vec<String>, EngineError> {
         let chosen = plan.host_folders.iter().filter(|(path, least)| least.is_some() && is_chosen(path));
         let paths: Vec<String> = chosen.map(|(path, _)| path.clone()).collect();
-        let summaries = self.look_at_folders(&plan.service, paths).await?;
+        let summaries = self.inspect_folders(&plan.service, paths).await?;
         let lacks = summaries.into_iter().filter_map(|(path, summary)| match summary {
             Some(summary) => summary.lack(plan.host_folders.get(&path)?.as_ref()?, &path),
             None => Some(format!("readable {path}")),
@@ -83,13 +83,12 @@ impl Engine {
     }
 
     /// Summarises what is in folders of an app on this radiator. A path that is missing or can't be read has `None`.
-    #[deprecated = "look_at_folders=>inspect_folders"]
-    pub async fn look_at_folders(
+    pub async fn inspect_folders(
         &self,
         app: &ServiceName,
         paths: Vec<String>,
-    ) -> Result<BTreeMap<String, Option<FolderLook>>, EngineError> {
-        self.search(app, paths, |path| look_at(path).ok()).await
+    ) -> Result<BTreeMap<String, Option<FolderObservation>>, EngineError> {
+        self.search(app, paths, |path| inspect(path).ok()).await
     }
 
     /// Finds the mounts that contain these folders of an app. A folder whose mount is unknown has `None`.
@@ -124,7 +123,7 @@ impl Engine {
         let mut search = tokio::task::spawn_blocking(move || {
             paths.iter().map(|path| (path.clone(), find(Path::new(path)))).collect::<BTreeMap<String, T>>()
         });
-        match tokio::time::timeout(self.config.limits.ask, &mut search).await {
+        match tokio::time::timeout(self.config.limits.query, &mut search).await {
             Ok(found) => found.map_err(|_| no_response),
             Err(_) => {
                 self.apps.hung.lock().insert(app, HungSearch::new(search.abort_handle(), searched));

@@ -5,7 +5,7 @@ use super::folders::{file_sources, make_mountable};
 use super::label::FoundPart;
 use super::plan::AppPlan;
 use crate::docker::inspect::Inspected;
-use crate::docker::lifecycle::{demand_lease, planned_mounts};
+use crate::docker::lifecycle::{planned_mounts, require_lease};
 use crate::docker::{BindMount, Engine, EngineError, LABEL_HOME, LABEL_MOUNTS, cgroup_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -82,7 +82,7 @@ impl Engine {
             blocking(move || make_mountable(&binds, &files)).await?;
         }
 
-        demand_lease(&plan.service, has_lease())?;
+        require_lease(&plan.service, has_lease())?;
         let started = self.start_inspected(container, shown).await;
 
         // Without a response, the engine may have yet to mount.
@@ -124,7 +124,7 @@ impl Engine {
             let paused = async {
                 let guard_dir = self.config.guard_dir.as_deref();
                 let group = own_group(pid, &id)?;
-                let pause = PausedCgroup::begin(guard_dir, &group, 2 * self.config.limits.act).await?;
+                let pause = PausedCgroup::begin(guard_dir, &group, 2 * self.config.limits.action).await?;
                 io::Result::Ok((pid, pause))
             };
             match paused.await {

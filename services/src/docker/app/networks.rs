@@ -6,7 +6,7 @@ use crate::docker::{Engine, EngineError, LABEL_HOME, LABEL_PLAN, LABEL_SERVICE};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{AppNetwork, AppSpec, AppSubnet};
-use thermidor_network::{KernelRoute, Subnet, free_subnet_of};
+use thermidor_network::{KernelRoute, Subnet, free_subnet_with_prefix};
 use tokio::sync::OwnedMutexGuard;
 
 /// The prefix of the bridges of restore tests. They lead nowhere, and the firewall does not know which of them exist.
@@ -143,7 +143,7 @@ impl Engine {
         let mut settings = plan.networks[key].clone();
         let is_ipv6 = |declared: &AppSubnet| declared.subnet.contains(':');
         if settings.subnets.iter().all(is_ipv6) {
-            let free = free_subnet_of(plan.prefix(key), &bridge, used);
+            let free = free_subnet_with_prefix(plan.prefix(key), &bridge, used);
             let free = free.ok_or_else(|| EngineError::NoSubnet { service: service.to_string() })?;
             settings.subnets.insert(0, with_gateway(free));
         }

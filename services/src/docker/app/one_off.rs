@@ -6,7 +6,7 @@ use super::folders::{file_sources, make_mountable, subpath};
 use super::label::{FoundPart, LABEL_ONE_OFF};
 use super::plan::{AppPlan, PartPlan};
 use super::wiring::{PartWiring, wire_in_order};
-use crate::docker::lifecycle::{demand_mounted, not_prepared, planned_mounts};
+use crate::docker::lifecycle::{not_prepared, planned_mounts, require_mounted};
 use crate::docker::{Engine, EngineError, LABEL_HOME, LABEL_PART};
 use bollard::query_parameters::AttachContainerOptionsBuilder;
 use serde_json::{Value, json};
@@ -40,7 +40,7 @@ impl Engine {
             let binds = planned_mounts(&found)?;
             let files = file_sources(plan);
             for bind in binds.iter().filter(|bind| bind.mountpoint != plan.mountpoint) {
-                demand_mounted(service, bind.mountpoint.as_deref())?;
+                require_mounted(service, bind.mountpoint.as_deref())?;
             }
 
             // No start of the app fills the unnamed volumes of such a part.
@@ -62,7 +62,7 @@ impl Engine {
             let client = self.client().await?;
             let options = options.stream(true).detach_keys(DETACH_KEYS).build();
             let attaching = client.attach_container(&id, Some(options));
-            let streams = self.call("attach to the command", self.config.limits.act, attaching).await?;
+            let streams = self.call("attach to the command", self.config.limits.action, attaching).await?;
 
             self.start_on_checked_mounts(plan, &parts, &found, "the command", has_lease).await?;
             Ok::<_, EngineError>(AttachedCommand::new(CommandId::OneOff(id.clone()), streams))
@@ -178,8 +178,8 @@ fn with_command(part: &PartPlan, command: &UserCommand) -> PartPlan {
         container.entrypoint = Some(vec![entrypoint.clone()]);
         container.command = None;
     }
-    if !command.words.is_empty() {
-        container.command = Some(command.words.clone());
+    if !command.argv.is_empty() {
+        container.command = Some(command.argv.clone());
     }
     container.user = command.user.clone().or(container.user.take());
     container.working_dir = command.working_dir.clone().or(container.working_dir.take());

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 use thermidor_model::ServiceName;
-use thermidor_model::folder_observation::FolderLook;
+use thermidor_model::folder_observation::FolderObservation;
 use thermidor_model::spec::{AppNetwork, MountSource, PartName, PartNetwork, PartSpec, Restart};
 
 /// The capabilities of `cap_add:` that a restore test keeps. They reach nothing outside of the container.
@@ -54,7 +54,7 @@ pub struct AppPlan {
     /// The paths in the volume that are single files.
     pub files: BTreeSet<String>,
     /// The least that this radiator must find in each folder under `host:`, or `None` until the home knows that.
-    pub host_folders: BTreeMap<String, Option<FolderLook>>,
+    pub host_folders: BTreeMap<String, Option<FolderObservation>>,
     /// Whether its volume is mounted with `sync`.
     pub sync_writes: bool,
 }

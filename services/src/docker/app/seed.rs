@@ -27,8 +27,7 @@ const MARKS: &str = "from-images";
 const UNPACKED: &str = "from-image.new";
 
 /// How many chunks of an archive may wait to be unpacked.
-#[deprecated = "PIECES_MAX=>CHUNKS_MAX"]
-pub(in crate::docker) const PIECES_MAX: usize = 16;
+pub(in crate::docker) const CHUNKS_MAX: usize = 16;
 /// How many links in an image are followed to a folder.
 const LINKS_MAX: usize = 8;
 
@@ -107,19 +106,18 @@ impl Seeding {
 }
 
 /// Reads the chunks of a download, on a thread that may block.
-#[deprecated = "ArchivePieces=>ArchiveChunks"]
-pub(in crate::docker) struct ArchivePieces {
+pub(in crate::docker) struct ArchiveChunks {
     receiver: mpsc::Receiver<Bytes>,
     current: Bytes,
 }
 
-impl ArchivePieces {
+impl ArchiveChunks {
     pub(in crate::docker) fn new(receiver: mpsc::Receiver<Bytes>) -> Self {
         Self { receiver, current: Bytes::new() }
     }
 }
 
-impl Read for ArchivePieces {
+impl Read for ArchiveChunks {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.current.is_empty() {
             let Some(next) = self.receiver.blocking_recv() else { return Ok(0) };
@@ -166,8 +164,8 @@ impl Engine {
     ) -> Result<InImage, EngineError> {
         let mut path = Path::new("/").join(plain(&seeding.bind.path));
         for _ in 0..LINKS_MAX {
-            let (sender, receiver) = mpsc::channel(PIECES_MAX);
-            let archive = ArchivePieces::new(receiver);
+            let (sender, receiver) = mpsc::channel(CHUNKS_MAX);
+            let archive = ArchiveChunks::new(receiver);
             let unpacking = seeding.clone();
             let (downloaded, unpacked) = tokio::join!(
                 self.download(container, what, &path, sender),
@@ -186,7 +184,7 @@ impl Engine {
                 InImage::Folder(copy) => {
                     let owners = self.missing_owners(container, &path, what).await?;
                     let given = blocking(move || -> io::Result<InImage> {
-                        owners.give(&copy)?;
+                        owners.apply_to(&copy)?;
                         Ok(InImage::Folder(copy))
                     });
                     return given.await.map_err(|e| seeding.failed(e));
@@ -209,7 +207,7 @@ impl Engine {
         let mut archive = client.download_from_container(container, Some(options));
         loop {
             let next = async { archive.next().await.transpose() };
-            let Some(chunk) = self.call(what, self.config.limits.act, next).await? else { return Ok(()) };
+            let Some(chunk) = self.call(what, self.config.limits.action, next).await? else { return Ok(()) };
             // The reader has reached the archive's end, or it reports its own error.
             if sender.send(chunk).await.is_err() {
                 return Ok(());

@@ -4,7 +4,7 @@ use super::epochs::AppEpochs;
 use super::folders::{file_sources, is_empty_folder, make_mountable, subpath};
 use super::label::FoundPart;
 use super::plan::AppPlan;
-use crate::docker::lifecycle::{demand_mounted, not_prepared, planned_mounts};
+use crate::docker::lifecycle::{not_prepared, planned_mounts, require_mounted};
 use crate::docker::{BindMount, ContainerStatus, Engine, EngineError};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -125,7 +125,7 @@ impl Engine {
         let files = file_sources(plan);
         let epochs = self.epochs.clone();
         for bind in binds.iter().filter(|bind| bind.mountpoint != plan.mountpoint) {
-            demand_mounted(service, bind.mountpoint.as_deref())?;
+            require_mounted(service, bind.mountpoint.as_deref())?;
         }
 
         let _folders = self.lock_shared_folders(plan).await;
@@ -148,7 +148,7 @@ impl Engine {
         parts: &[FoundPart],
     ) -> Result<(), EngineError> {
         let service = &plan.service;
-        demand_mounted(service, plan.mountpoint.as_deref())?;
+        require_mounted(service, plan.mountpoint.as_deref())?;
         if !app.running {
             if app.parts.values().any(|part| self.has_outdated_layer(part)) {
                 return Err(not_prepared(service));

@@ -2,7 +2,7 @@
 
 use super::epochs::AppEpochs;
 use super::label::FoundPart;
-use crate::docker::epoch_file::files;
+use crate::docker::epoch_file::file_error;
 use crate::docker::inspect::Inspected;
 use crate::docker::{Engine, EngineError};
 use futures::StreamExt;
@@ -160,7 +160,7 @@ impl Engine {
             return Ok(());
         }
         let mark = self.epochs.path(TESTS_MARK);
-        blocking(move || write_atomic(&mark, b"").map_err(|e| files("write", &mark, e))).await
+        blocking(move || write_atomic(&mark, b"").map_err(|e| file_error("write", &mark, e))).await
     }
 
     /// Removes all apps of an engine for restore tests.
@@ -174,7 +174,7 @@ impl Engine {
             self.remove(&service).await?;
         }
         self.remove_app_networks(None).await?;
-        remove_if_there(&mark).map(drop).map_err(|e| files("remove", &mark, e))
+        remove_if_there(&mark).map(drop).map_err(|e| file_error("remove", &mark, e))
     }
 }
 

@@ -3,9 +3,9 @@
 
 use super::set_aside::SetAside;
 use super::tree::{Transfer, entries_below, inside, place};
-use crate::docker::epoch_file::files;
+use crate::docker::epoch_file::file_error;
 use crate::docker::inspect::Inspected;
-use crate::docker::lifecycle::{demand_mounted, planned_mounts};
+use crate::docker::lifecycle::{planned_mounts, require_mounted};
 use crate::docker::{BindMount, Engine, EngineError, populate_volume, subpath};
 use std::fs;
 use std::io;
@@ -38,7 +38,7 @@ impl Engine {
 
         let folder = self.set_aside_folder().join(service.as_str());
         blocking(move || -> Result<Vec<Carry>, EngineError> {
-            let all = SetAside::all_in(&folder).map_err(|e| files("read", &folder, e))?;
+            let all = SetAside::all_in(&folder).map_err(|e| file_error("read", &folder, e))?;
             let begin = |aside: SetAside| {
                 let own = mounts.iter().find(|(part, _)| *part == aside.part);
                 // If the service has run elsewhere since, only a person knows whether the files are still wanted.
@@ -64,21 +64,21 @@ impl Carry {
                 continue;
             }
 
-            demand_mounted(&aside.service, bind.mountpoint.as_deref())?;
+            require_mounted(&aside.service, bind.mountpoint.as_deref())?;
             subpath::create(bind)?;
             if populate_volume::is_empty(&bind.source())? {
                 aside.carried.insert(bind.path.clone());
             }
         }
 
-        aside.write().map_err(|e| files("write to", &aside.folder, e))?;
+        aside.write().map_err(|e| file_error("write to", &aside.folder, e))?;
         Ok(Self { aside, binds })
     }
 
     /// Copies the data over what the image has put into the folders.
     pub(in crate::docker) async fn finish(self) -> Result<(), EngineError> {
         let folder = self.aside.folder.clone();
-        blocking(move || self.copy()).await.map_err(|e| files("fill a new volume from", &folder, e))
+        blocking(move || self.copy()).await.map_err(|e| file_error("fill a new volume from", &folder, e))
     }
 
     fn copy(mut self) -> io::Result<()> {
@@ -99,7 +99,7 @@ impl Carry {
             for entry in entries_below(&from, Path::new("/"), &|_| true)? {
                 let file = inside(&from, &entry.path);
                 let below = inside(top, &entry.path);
-                place(&file, &entry.about, &bind.host, &below, Transfer::Copy)?;
+                place(&file, &entry.metadata, &bind.host, &below, Transfer::Copy)?;
             }
             rustix::fs::syncfs(subpath::create_below(&bind.host, top)?)?;
 

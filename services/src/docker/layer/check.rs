@@ -2,7 +2,7 @@
 
 use super::record::LayerRecord;
 use super::tree::{LayerEntry, children, entries_below};
-use crate::docker::epoch_file::files;
+use crate::docker::epoch_file::file_error;
 use crate::docker::inspect::Inspected;
 use crate::docker::{ContainerStatus, Engine, EngineError};
 use std::collections::BTreeSet;
@@ -75,7 +75,7 @@ impl Engine {
             let app_runs = found.running;
             let checked = blocking(move || {
                 let _layer_lock = layer_lock;
-                check(&file, &container, &rules, app_runs).map_err(|e| files("update", &file, e))
+                check(&file, &container, &rules, app_runs).map_err(|e| file_error("update", &file, e))
             });
             match checked.await? {
                 Some(own) => {
@@ -209,7 +209,8 @@ impl ContainerView {
                 return true;
             }
             searched += entries.len();
-            folders.extend(entries.into_iter().filter(|entry| entry.about.is_dir()).map(|entry| entry.path));
+            folders
+                .extend(entries.into_iter().filter(|entry| entry.metadata.is_dir()).map(|entry| entry.path));
         }
         false
     }

@@ -2,8 +2,8 @@
 //! paths only while the container's volumes are there, so the whole container is exported and read as far as necessary.
 
 use super::tree::ensure_room;
-use crate::docker::app::seed::{ArchivePieces, PIECES_MAX};
-use crate::docker::epoch_file::files;
+use crate::docker::app::seed::{ArchiveChunks, CHUNKS_MAX};
+use crate::docker::epoch_file::file_error;
 use crate::docker::{Engine, EngineError};
 use futures::StreamExt;
 use serde::Deserialize;
@@ -43,7 +43,7 @@ impl Engine {
             .filter(|change| change.kind != DELETED && rules.keeps(&change.path));
         let wanted: BTreeSet<PathBuf> = kept.map(|change| change.path).collect();
 
-        let (sender, receiver) = mpsc::channel(PIECES_MAX);
+        let (sender, receiver) = mpsc::channel(CHUNKS_MAX);
         let client = self.client().await?;
         let has_wanted = !wanted.is_empty();
         let download = async move {
@@ -64,9 +64,9 @@ impl Engine {
 
         let to = folder.to_owned();
         let (downloaded, unpacked) =
-            tokio::join!(download, blocking(move || unpack(ArchivePieces::new(receiver), wanted, &to)));
+            tokio::join!(download, blocking(move || unpack(ArchiveChunks::new(receiver), wanted, &to)));
         downloaded?;
-        unpacked.map_err(|e| files("fill", folder, e))
+        unpacked.map_err(|e| file_error("fill", folder, e))
     }
 }
 

@@ -107,7 +107,7 @@ impl LayerRecord {
             record.starts.add(container.created_ms(), container.created_ms() + settling_ms);
             let top = record.upper.as_deref().map(|upper| children(upper, Path::new("/"), &|_| true));
             let top = top.transpose()?.unwrap_or_default();
-            let oldest = top.iter().filter_map(|entry| entry.about.created().ok()).min();
+            let oldest = top.iter().filter_map(|entry| entry.metadata.created().ok()).min();
             if let Some(first) = oldest.map(unix_ms_of) {
                 record.starts.add(first, first + settling_ms);
             }
@@ -130,7 +130,7 @@ impl LayerRecord {
     /// Updates whether the container starts slowly, which counts only while its layer is large.
     pub(super) fn judge_start(&mut self, entries: &[LayerEntry], container: &Inspected, now: UnixMs) {
         let bytes: u64 =
-            entries.iter().filter(|entry| entry.may_be_data()).map(|entry| entry.about.len()).sum();
+            entries.iter().filter(|entry| entry.may_be_data()).map(|entry| entry.metadata.len()).sum();
         let is_slow = starting_for_ms(container, now) > stretched_ms(SLOW_START);
         self.has_started_slowly = (self.has_started_slowly || is_slow) && bytes > INSTALLED_MIN_BYTES;
     }

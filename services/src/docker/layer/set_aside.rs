@@ -2,7 +2,7 @@
 
 use super::record::LayerRecord;
 use super::tree::{LayerEntry, Transfer, can_link, ensure_room, entries_below, inside, place, unix_ms_of};
-use crate::docker::epoch_file::files;
+use crate::docker::epoch_file::file_error;
 use crate::docker::inspect::Inspected;
 use crate::docker::{Engine, EngineError};
 use serde::{Deserialize, Serialize};
@@ -126,7 +126,7 @@ impl Engine {
         let service = service.clone();
         blocking(move || {
             if let Err(e) = saved {
-                let record = LayerRecord::read(&file, &container).map_err(|e| files("read", &file, e))?;
+                let record = LayerRecord::read(&file, &container).map_err(|e| file_error("read", &file, e))?;
                 if e.is_temporary() || record.is_none_or(|record| !record.data.is_empty()) {
                     return Err(e);
                 }
@@ -147,7 +147,7 @@ impl Engine {
     ) -> Result<(), EngineError> {
         let layer_lock = self.lock_layer(&container.id).await;
         let folder = aside.folder.clone();
-        let failed = |e: io::Error| files("set files aside in", &folder, e);
+        let failed = |e: io::Error| file_error("set files aside in", &folder, e);
 
         let id = container.id.clone();
         let own_folder = folder.clone();
@@ -193,14 +193,14 @@ impl Engine {
             return Ok(());
         }
         let file = self.layer_record(service, container);
-        remove_if_there(&file).map(drop).map_err(|e| files("remove", &file, e))
+        remove_if_there(&file).map(drop).map_err(|e| file_error("remove", &file, e))
     }
 
     /// Deletes the copies that have been set aside for long enough, and returns those that have data.
-    #[deprecated = "tend_set_aside=>maintain_set_aside"]
-    pub async fn tend_set_aside(&self) -> Result<Vec<SetAside>, EngineError> {
+    pub async fn maintain_set_aside(&self) -> Result<Vec<SetAside>, EngineError> {
         let folder = self.set_aside_folder();
-        blocking(move || remove_expired(&folder, unix_ms()).map_err(|e| files("clean up", &folder, e))).await
+        blocking(move || remove_expired(&folder, unix_ms()).map_err(|e| file_error("clean up", &folder, e)))
+            .await
     }
 }
 
@@ -238,11 +238,11 @@ fn fill(aside: &mut SetAside, record: &mut LayerRecord, file: &Path, rules: &Lay
         remove_dir_if_there(&copy)?;
         make_dir(&copy)?;
         if !can_link(&inside(&upper, &first.path), &copy)? {
-            ensure_room(&copy, entries.iter().map(|entry| entry.about.len()))?;
+            ensure_room(&copy, entries.iter().map(|entry| entry.metadata.len()))?;
         }
         for entry in &entries {
             let below = inside(Path::new(""), &entry.path);
-            place(&upper.join(&below), &entry.about, &copy, &below, Transfer::Link)?;
+            place(&upper.join(&below), &entry.metadata, &copy, &below, Transfer::Link)?;
         }
     }
 

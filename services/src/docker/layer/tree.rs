@@ -24,13 +24,12 @@ const BLOCK_BYTES: u64 = 4096;
 pub(super) struct LayerEntry {
     /// Its absolute path in the container.
     pub path: PathBuf,
-    #[deprecated = "about=>metadata"]
-    pub about: Metadata,
+    pub metadata: Metadata,
 }
 
 impl LayerEntry {
     pub(super) fn has_content(&self) -> bool {
-        self.about.is_file() && self.about.len() > 0
+        self.metadata.is_file() && self.metadata.len() > 0
     }
 
     pub(super) fn may_be_data(&self) -> bool {
@@ -38,17 +37,17 @@ impl LayerEntry {
     }
 
     pub(super) fn modified_ms(&self) -> UnixMs {
-        self.about.modified().map_or(0, unix_ms_of)
+        self.metadata.modified().map_or(0, unix_ms_of)
     }
 
     /// When the entry was last written or put in its place. A program can't set this time, as `cp -p` does with the
     /// time of modification.
     pub(super) fn changed_ms(&self) -> UnixMs {
         // An interrupted attempt to set it aside has linked it, which counts as a change.
-        if self.about.is_file() && self.about.nlink() > 1 {
+        if self.metadata.is_file() && self.metadata.nlink() > 1 {
             return self.modified_ms();
         }
-        u64::try_from(self.about.ctime() * 1000 + self.about.ctime_nsec() / 1_000_000).unwrap_or(0)
+        u64::try_from(self.metadata.ctime() * 1000 + self.metadata.ctime_nsec() / 1_000_000).unwrap_or(0)
     }
 }
 
@@ -83,10 +82,11 @@ pub(super) fn children(
             continue;
         }
 
-        let Some(about) = unless_gone(found.metadata())? else { continue };
-        let is_own_file = about.is_file() && lgetxattr(found.path(), METADATA_ONLY, &mut [0u8; 128]).is_err();
-        if is_own_file || about.is_dir() || about.is_symlink() {
-            entries.push(LayerEntry { path, about });
+        let Some(metadata) = unless_gone(found.metadata())? else { continue };
+        let is_own_file =
+            metadata.is_file() && lgetxattr(found.path(), METADATA_ONLY, &mut [0u8; 128]).is_err();
+        if is_own_file || metadata.is_dir() || metadata.is_symlink() {
+            entries.push(LayerEntry { path, metadata });
         }
     }
     entries.sort_by(|a, b| a.path.cmp(&b.path));
@@ -102,7 +102,7 @@ pub(super) fn entries_below(
     let mut entries = children(root, folder, is_wanted)?;
     let mut next = 0;
     while let Some(entry) = entries.get(next) {
-        if entry.about.is_dir() {
+        if entry.metadata.is_dir() {
             let below = children(root, &entry.path, is_wanted)?;
             entries.extend(below);
         }

@@ -115,7 +115,7 @@ impl Engine {
         let client = self.client().await?;
         let options = CreateImageOptionsBuilder::default().from_src("-").repo(IMAGE).build();
         let progress = client.create_image(Some(options), Some(bollard::body_full(EMPTY_TAR.into())), None);
-        self.follow(IMAGE, self.config.limits.act, progress).await.map(drop)
+        self.follow(IMAGE, self.config.limits.action, progress).await.map(drop)
     }
 }
 

@@ -32,8 +32,7 @@ impl Engine {
     /// Maintains the holders of stopped containers: starts those of standbys, and stops other used ones, so that the
     /// name of a part that has ended no longer resolves. Removes those whose container is gone. Starts and stops none
     /// while the engine `is_busy` with starts, for which clients wait.
-    #[deprecated = "tend_network_holders=>maintain_network_holders"]
-    pub async fn tend_network_holders(
+    pub async fn maintain_network_holders(
         &self,
         is_standby: impl Fn(&ServiceName) -> bool,
         is_busy: impl Fn() -> bool,
@@ -128,7 +127,7 @@ impl Engine {
             Err(EngineError::Unfit("`sleep infinity` has failed in its network holder".into()))
         } else {
             let restart = client.restart_container(id, None);
-            self.call("start a network holder", self.config.limits.act, restart).await
+            self.call("start a network holder", self.config.limits.action, restart).await
         };
 
         let name = holder.as_ref().and_then(Inspected::plain_name);
@@ -145,7 +144,7 @@ impl Engine {
                 self.holders.pending_restarts.lock().insert(id.to_owned(), restart);
             }
             Err(_) => {
-                self.note_lost_network(container).await?;
+                self.mark_if_network_lost(container).await?;
                 // The holder is to blame only if the container is not marked already, as it is for a lost network.
                 let has_its_networks = self.unstartable.lock().insert(container.id.clone());
                 if has_its_networks && let Some(name) = name {

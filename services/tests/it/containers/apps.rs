@@ -129,7 +129,7 @@ async fn parts_with_network_holders_keep_their_networks_and_names() {
         looks_for_db()
     )));
     let (plan, _) = prepared(&stage, &app).await;
-    stage.engine.tend_network_holders(|_| true, || false).await.unwrap();
+    stage.engine.maintain_network_holders(|_| true, || false).await.unwrap();
     let started = start_all(&stage.engine, &plan, 1).await;
     assert_eq!(written(&plan, "names").await, "web 192.0.2.7 nas");
     assert_eq!(written(&plan, "db").await, started.parts["db"].addresses[0].to_string());
@@ -175,9 +175,9 @@ async fn an_app_is_one_container_to_the_daemon_and_the_guard() {
 async fn a_command_has_the_mounts_and_networks_of_its_part() {
     let stage = set().await;
     let (plan, _) = prepared(&stage, &app(&[("db", FOREVER), ("web", FOREVER)])).await;
-    let words = shell("in=$(cat); echo $in > /data/in; sleep 0.2; getent hosts db >&2 && echo $in; exit 3");
+    let argv = shell("in=$(cat); echo $in > /data/in; sleep 0.2; getent hosts db >&2 && echo $in; exit 3");
     let engine = &stage.engine;
-    let command = UserCommand { words, ..UserCommand::default() };
+    let command = UserCommand { argv, ..UserCommand::default() };
     let one_off = engine.start_one_off(&plan, "web", &command, 4, || true).await.unwrap();
     let found = engine.find(&plan.service).await.unwrap().unwrap();
     assert!(found.running && found.epoch == 4 && engine.is_app_current(&found, &plan).await);

@@ -50,7 +50,7 @@ async fn a_layer_outlasts_a_restart_but_is_set_aside_once_its_service_has_run_el
     let files = set_aside(&stage).join("files");
     assert_eq!(fs::read_to_string(files.join("app/data/runs")).unwrap(), "\n\n");
     assert!(!files.join("tmp").exists());
-    assert!(stage.engine.tend_set_aside().await.unwrap().is_empty(), "its starts have written all of it");
+    assert!(stage.engine.maintain_set_aside().await.unwrap().is_empty(), "its starts have written all of it");
 }
 
 #[tokio::test]
@@ -70,9 +70,9 @@ async fn a_new_volume_of_a_service_gets_the_data_of_its_former_container() {
     let volume = stage.folder("data");
     let with_volume = ContainerSpec { mounts: vec![bind(&volume, "/app/data")], ..script("notes", "exit 0") };
     assert_eq!(stage.engine.prepare(&with_volume).await, Readiness::Ready);
-    assert_eq!(stage.engine.tend_set_aside().await.unwrap().len(), 1);
+    assert_eq!(stage.engine.maintain_set_aside().await.unwrap().len(), 1);
     assert_eq!(run(&stage, &with_volume, 2).await, 0);
     assert_eq!(fs::read_to_string(volume.join("runs")).unwrap(), "\n");
     assert_eq!([volume.join("runs"), volume].map(|path| path.metadata().unwrap().uid()), [7, 7]);
-    assert!(stage.engine.tend_set_aside().await.unwrap().is_empty());
+    assert!(stage.engine.maintain_set_aside().await.unwrap().is_empty());
 }

@@ -71,7 +71,7 @@ pub fn plan(stage: &TestEngine) -> ContainerSpec {
         accounts: BTreeMap::new(),
         message_max_bytes: 1_000_000,
         certificate: None,
-        probe_every_s: 300,
+        probe_interval_s: 300,
         features: Box::default(),
     };
     let spec = ServiceSpec {
@@ -141,7 +141,7 @@ pub fn probe(ip: IpAddr, paper: &TestCertificate, user: &str, password: &str) ->
         address: format!("{user}@example.org"),
         password: password.into(),
         own_mailbox: user == PROBE_ACCOUNT,
-        limit: PATIENCE,
+        timeout: PATIENCE,
     }
 }
 
@@ -169,14 +169,14 @@ pub async fn inbox_at(
     let opening = async {
         let mut imap = ImapSession::over(tcp, name, tls).await?;
         imap.log_in(user, password).await?;
-        imap.ask("SELECT INBOX").await.map(|_| imap)
+        imap.run_command("SELECT INBOX").await.map(|_| imap)
     };
     opening.await.map_err(|e| e.to_string())
 }
 
 /// The responses to a command that must succeed, each followed by its literals.
 pub async fn responses(imap: &mut ImapSession, command: &str) -> Vec<String> {
-    let responses = imap.ask(command).await.unwrap().responses;
+    let responses = imap.run_command(command).await.unwrap().responses;
     let parts = responses.into_iter().flat_map(|response| [vec![response.text], response.literals].concat());
     parts.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).collect()
 }
@@ -190,7 +190,7 @@ pub async fn arrives(imap: &mut ImapSession, id: &str) -> u32 {
         }
         assert!(begun.elapsed() < PATIENCE, "{id} never arrives");
         tokio::time::sleep(Duration::from_millis(50)).await;
-        imap.ask("NOOP").await.unwrap();
+        imap.run_command("NOOP").await.unwrap();
     }
 }
 

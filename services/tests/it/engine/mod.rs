@@ -51,7 +51,7 @@ impl TestEngine {
             cgroup_parent: cgroup_parent.or(usual.cgroup_parent.clone()),
             build_network: Some("host".into()),
             // The daemon asks again after a time-out, which a test does not.
-            limits: thermidor_services::docker::Limits { ask: PATIENCE, act: PATIENCE, ..usual.limits },
+            limits: thermidor_services::docker::Limits { query: PATIENCE, action: PATIENCE, ..usual.limits },
             ..usual
         };
         let engine = Engine::connect(config.clone()).await.unwrap();

@@ -62,7 +62,9 @@ async fn ask(imap: &mut ImapSession, commands: &[&str]) -> String {
 
 async fn put(imap: &mut ImapSession, folder_and_flags: &str, text: &str) {
     let message = format!("Message-ID: <same@example.net>\r\n\r\n{text}\r\n");
-    imap.ask(&format!("APPEND {folder_and_flags} {{{}+}}\r\n{message}", message.len())).await.unwrap();
+    imap.run_command(&format!("APPEND {folder_and_flags} {{{}+}}\r\n{message}", message.len()))
+        .await
+        .unwrap();
 }
 
 #[tokio::test]

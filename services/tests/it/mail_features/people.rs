@@ -106,7 +106,7 @@ async fn addresses_quotas_and_filters_work_together() {
     for (id, lines, warning) in [("<most@test>", 850, "80% full"), ("<over@test>", 2000, "is full")] {
         deliver(ip, "office+bills@example.net", id, lines).await;
         until(&stage, warning, async || {
-            paul.ask("NOOP").await.unwrap();
+            paul.run_command("NOOP").await.unwrap();
             !paul.search("Subject", warning).await.unwrap().is_empty()
         })
         .await;
@@ -137,7 +137,7 @@ async fn addresses_quotas_and_filters_work_together() {
     }
     arrives(&mut marie, "<away@test>").await;
     until(&stage, "Paul has the reply", async || {
-        paul.ask("NOOP").await.unwrap();
+        paul.run_command("NOOP").await.unwrap();
         !paul.search("In-Reply-To", "<away@test>").await.unwrap().is_empty()
     })
     .await;
@@ -196,7 +196,7 @@ async fn what_is_removed_loses_its_sessions_but_no_accepted_mail() {
     config.files = fewer.files().unwrap();
     config.accounts.remove("paul");
     write_config(&config_folder(&stage), &config).unwrap();
-    until(&stage, "the session ends", async || phone.ask("NOOP").await.is_err()).await;
+    until(&stage, "the session ends", async || phone.run_command("NOOP").await.is_err()).await;
     // Dovecot has read its settings again, since a file of app passwords is gone, and has made the socket anew.
     until(&stage, "it is in the mailbox that Paul has left", async || {
         shell(&stage, "postqueue -f").await;

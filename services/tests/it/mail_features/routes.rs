@@ -72,7 +72,7 @@ fn settings(domain: &str) -> MailSpec {
         accounts: BTreeMap::new(),
         message_max_bytes: 1_000_000,
         certificate: None,
-        probe_every_s: 300,
+        probe_interval_s: 300,
         features: Box::default(),
     }
 }

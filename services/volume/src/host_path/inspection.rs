@@ -4,19 +4,18 @@ use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
 use thermidor_host::mountinfo;
-use thermidor_model::folder_observation::FolderLook;
+use thermidor_model::folder_observation::FolderObservation;
 
 /// A tree with more folders than this is not an empty mount point, even if no file was found in it.
 const FOLDERS_MAX: usize = 256;
 
 /// Fails if the path does not exist or its disk can't be read. Blocks for as long as a file server does not answer.
-#[deprecated = "look_at=>inspect"]
-pub fn look_at(path: &Path) -> io::Result<FolderLook> {
+pub fn inspect(path: &Path) -> io::Result<FolderObservation> {
     // This comes first, because reading the folder makes an automounter mount it.
     let has_files = has_files(path)?;
     let mount = mountinfo::mount_containing(&path.canonicalize()?)?.filter(|mount| mount.kind != "autofs");
     let point = mount.map_or_else(|| PathBuf::from("/"), |mount| mount.point);
-    Ok(FolderLook::new(&point.to_string_lossy(), has_files))
+    Ok(FolderObservation::new(&point.to_string_lossy(), has_files))
 }
 
 /// Empty folders don't count: `lost+found`, further mount points, or those that an engine has created for its mounts.
@@ -56,12 +55,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let year = dir.path().join("library/2026");
         let photo = dir.path().join("library/2026/cat.jpg");
-        assert!(look_at(&year).is_err());
+        assert!(inspect(&year).is_err());
         std::fs::create_dir_all(&year).unwrap();
         std::fs::create_dir(dir.path().join("lost+found")).unwrap();
-        assert!(!look_at(dir.path()).unwrap().has_files);
+        assert!(!inspect(dir.path()).unwrap().has_files);
         std::fs::write(&photo, "").unwrap();
-        assert!(look_at(dir.path()).unwrap().has_files && look_at(&photo).unwrap().has_files);
+        assert!(inspect(dir.path()).unwrap().has_files && inspect(&photo).unwrap().has_files);
     }
 
     #[test]
@@ -69,6 +68,6 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let link = dir.path().join("link");
         std::os::unix::fs::symlink("/proc/self", &link).unwrap();
-        assert_eq!(look_at(&link).unwrap().mount.as_deref(), Some("/proc"));
+        assert_eq!(inspect(&link).unwrap().mount.as_deref(), Some("/proc"));
     }
 }

@@ -7,7 +7,7 @@
 mod inspection;
 mod timed_command;
 
-pub use inspection::look_at;
+pub use inspection::inspect;
 
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -49,12 +49,8 @@ pub enum FolderError {
     Spent { epoch: u64, last: u64 },
     #[error("{what} did not finish within {limit_s} s: the file system hangs or its server is gone")]
     Hangs { what: String, limit_s: u64 },
-    #[error("{what}: {said}")]
-    Failed {
-        what: String,
-        #[deprecated = "said=>message"]
-        said: String,
-    },
+    #[error("{what}: {message}")]
+    Failed { what: String, message: String },
     #[error("can't use {path}")]
     Record { path: PathBuf, source: io::Error },
 }

@@ -40,7 +40,7 @@ pub(super) async fn run_within(
     args: &[&Path],
 ) -> Result<Vec<u8>, ScriptError> {
     let failed = |error: std::io::Error| {
-        ScriptError::Other(FolderError::Failed { what: what.into(), said: error.to_string() })
+        ScriptError::Other(FolderError::Failed { what: what.into(), message: error.to_string() })
     };
 
     let mut command = Command::new("sh");
@@ -63,6 +63,6 @@ pub(super) async fn run_within(
     let message = if stderr.is_empty() { output.status.to_string() } else { stderr };
     Err(ScriptError::With(
         output.status.code().unwrap_or(-1),
-        FolderError::Failed { what: what.into(), said: message },
+        FolderError::Failed { what: what.into(), message },
     ))
 }

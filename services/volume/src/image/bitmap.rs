@@ -56,8 +56,7 @@ impl Bitmap {
         &self.bytes
     }
 
-    #[deprecated = "set=>set_extents"]
-    pub fn set(&self) -> BTreeSet<u64> {
+    pub fn set_extents(&self) -> BTreeSet<u64> {
         (0..self.extents)
             .filter(|e| self.bytes.get((e / 8) as usize).is_some_and(|b| b & (1 << (e % 8)) != 0))
             .collect()
@@ -74,7 +73,7 @@ mod tests {
         assert_eq!(marks.change(&[9, 30], &[]), Some(1..4));
         assert_eq!(marks.change(&[9], &[40]), None);
         assert_eq!(marks.change(&[10], &[9, 10]), Some(1..2));
-        assert_eq!(marks.set(), BTreeSet::from([10, 30]));
+        assert_eq!(marks.set_extents(), BTreeSet::from([10, 30]));
         assert_eq!(marks.bytes()[..4], [0, 4, 0, 64]);
     }
 
@@ -82,18 +81,18 @@ mod tests {
     fn a_longer_device_has_no_new_marks() {
         let mut marks = Bitmap::new(vec![0xff], 5);
         marks.resize(20);
-        assert_eq!(marks.set(), (0..5).collect());
+        assert_eq!(marks.set_extents(), (0..5).collect());
         assert_eq!(marks.change(&[19], &[]), Some(2..3));
         marks.resize(3);
         assert_eq!(marks.change(&[19], &[]), None);
         marks.resize(20);
-        assert_eq!(marks.set(), (0..3).collect(), "nothing of what was cut off");
+        assert_eq!(marks.set_extents(), (0..3).collect(), "nothing of what was cut off");
     }
 
     #[test]
     fn marks_end_with_the_device() {
         let mut marks = Bitmap::new(vec![0xff; 2], 12);
-        assert_eq!(marks.set().len(), 12);
+        assert_eq!(marks.set_extents().len(), 12);
         assert_eq!(marks.change(&[12, u64::MAX], &[12]), None);
     }
 }

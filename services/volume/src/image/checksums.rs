@@ -63,8 +63,7 @@ impl Checksums {
     }
 
     /// Compares an extent's present hash with its stored checksum.
-    #[deprecated = "of=>verify"]
-    pub fn of(&self, extent: u64, len: u64, hash: &[u8; 32]) -> io::Result<ChecksumState> {
+    pub fn verify(&self, extent: u64, len: u64, hash: &[u8; 32]) -> io::Result<ChecksumState> {
         let stored = match &*self.file.lock() {
             Some(file) => Self::read(file, extent)?,
             None => NO_CHECKSUM,
@@ -115,8 +114,7 @@ impl Checksums {
     }
 
     /// Durably invalidates all checksums from this extent on.
-    #[deprecated = "cut=>invalidate_from"]
-    pub fn cut(&self, extents: u64) -> io::Result<()> {
+    pub fn invalidate_from(&self, extents: u64) -> io::Result<()> {
         let file = self.file.lock();
         let Some(file) = &*file else { return Ok(()) };
         let end = extents * CHECKSUM_BYTES as u64;
@@ -130,7 +128,7 @@ impl Checksums {
 
     /// Durably invalidates all checksums.
     pub fn invalidate_all(&self) -> io::Result<()> {
-        self.cut(0)
+        self.invalidate_from(0)
     }
 }
 
@@ -147,7 +145,7 @@ mod tests {
         let checksums = Checksums::beside(&image, ReplicaId(1)).unwrap();
         let a = [1; 32];
         let b = [2; 32];
-        assert_eq!(checksums.of(9, LEN, &a).unwrap(), ChecksumState::Absent);
+        assert_eq!(checksums.verify(9, LEN, &a).unwrap(), ChecksumState::Absent);
         checksums.invalidate(&[9]).unwrap();
         checksums.invalidate_all().unwrap();
         assert!(!dir.path().join("seals").exists(), "no file for nothing");
@@ -155,27 +153,27 @@ mod tests {
         checksums.put(9, LEN, &a).unwrap();
         let checksums = Checksums::beside(&image, ReplicaId(1)).unwrap();
         assert_eq!(
-            (checksums.of(9, LEN, &a).unwrap(), checksums.of(9, LEN, &b).unwrap()),
+            (checksums.verify(9, LEN, &a).unwrap(), checksums.verify(9, LEN, &b).unwrap()),
             (ChecksumState::Whole, ChecksumState::Broken)
         );
-        assert_eq!(checksums.of(9, LEN - 1, &b).unwrap(), ChecksumState::Absent, "of another length");
+        assert_eq!(checksums.verify(9, LEN - 1, &b).unwrap(), ChecksumState::Absent, "of another length");
 
         checksums.put(10, LEN, &a).unwrap();
         checksums.invalidate(&[8, 9]).unwrap();
         assert_eq!(
-            (checksums.of(9, LEN, &b).unwrap(), checksums.of(10, LEN, &a).unwrap()),
+            (checksums.verify(9, LEN, &b).unwrap(), checksums.verify(10, LEN, &a).unwrap()),
             (ChecksumState::Absent, ChecksumState::Whole)
         );
 
         checksums.put(3, LEN, &a).unwrap();
-        checksums.cut(10).unwrap();
+        checksums.invalidate_from(10).unwrap();
         assert_eq!(
-            (checksums.of(3, LEN, &a).unwrap(), checksums.of(10, LEN, &b).unwrap()),
+            (checksums.verify(3, LEN, &a).unwrap(), checksums.verify(10, LEN, &b).unwrap()),
             (ChecksumState::Whole, ChecksumState::Absent)
         );
 
         checksums.invalidate_all().unwrap();
-        assert_eq!(checksums.of(3, LEN, &b).unwrap(), ChecksumState::Absent);
+        assert_eq!(checksums.verify(3, LEN, &b).unwrap(), ChecksumState::Absent);
     }
 
     #[test]
@@ -184,11 +182,11 @@ mod tests {
         let image = dir.path().join("image");
         Checksums::beside(&image, ReplicaId(1)).unwrap().put(3, LEN, &[1; 32]).unwrap();
         let other = Checksums::beside(&image, ReplicaId(2)).unwrap();
-        assert_eq!(other.of(3, LEN, &[2; 32]).unwrap(), ChecksumState::Absent);
+        assert_eq!(other.verify(3, LEN, &[2; 32]).unwrap(), ChecksumState::Absent);
 
         let file = OpenOptions::new().write(true).open(dir.path().join("seals")).unwrap();
         file.write_all_at(&[7], 3 * CHECKSUM_BYTES as u64 + 5).unwrap();
         let ours = Checksums::beside(&image, ReplicaId(1)).unwrap();
-        assert_eq!(ours.of(3, LEN, &[2; 32]).unwrap(), ChecksumState::Absent);
+        assert_eq!(ours.verify(3, LEN, &[2; 32]).unwrap(), ChecksumState::Absent);
     }
 }

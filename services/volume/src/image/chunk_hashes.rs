@@ -4,19 +4,19 @@
 use super::EXTENT_BYTES;
 use blake3::hazmat::{HasherExt, Mode, merge_subtrees_non_root, merge_subtrees_root};
 use std::sync::LazyLock;
-use thermidor_replication::{PIECE_BYTES, PieceHashes};
+use thermidor_replication::{CHUNK_BYTES, ChunkHashes};
 
 /// Hashes each piece of an extent.
-pub fn of(extent: &[u8]) -> PieceHashes {
+pub fn of(extent: &[u8]) -> ChunkHashes {
     let hash = |(number, piece): (u64, &[u8])| {
-        blake3::Hasher::new().set_input_offset(number * PIECE_BYTES).update(piece).finalize_non_root()
+        blake3::Hasher::new().set_input_offset(number * CHUNK_BYTES).update(piece).finalize_non_root()
     };
-    (0..).zip(extent.chunks(PIECE_BYTES as usize)).map(hash).collect()
+    (0..).zip(extent.chunks(CHUNK_BYTES as usize)).map(hash).collect()
 }
 
 /// The hashes of an extent of zeros.
 pub fn of_hole() -> &'static [[u8; 32]] {
-    static OF_ZEROS: LazyLock<PieceHashes> = LazyLock::new(|| of(&vec![0; EXTENT_BYTES as usize]));
+    static OF_ZEROS: LazyLock<ChunkHashes> = LazyLock::new(|| of(&vec![0; EXTENT_BYTES as usize]));
     &OF_ZEROS
 }
 
@@ -47,7 +47,7 @@ mod tests {
     #[test]
     fn the_hash_of_an_extent_follows_from_those_of_its_pieces() {
         let bytes: Vec<u8> = (0..EXTENT_BYTES).map(|n| (n % 251) as u8).collect();
-        for length in [PIECE_BYTES + 1, 3 * PIECE_BYTES, 11 * PIECE_BYTES + 4096, EXTENT_BYTES] {
+        for length in [CHUNK_BYTES + 1, 3 * CHUNK_BYTES, 11 * CHUNK_BYTES + 4096, EXTENT_BYTES] {
             let extent = &bytes[..length as usize];
             assert_eq!(extent_hash(&of(extent)), Some(*blake3::hash(extent).as_bytes()), "{length} bytes");
         }

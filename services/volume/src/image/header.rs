@@ -36,8 +36,8 @@ pub struct Header {
     /// Whether a file system was created in the image.
     pub formatted: bool,
     /// The error message, if `image.failed` is set.
-    #[deprecated = "words=>error"]
-    pub words: String,
+    #[serde(rename = "words")]
+    pub error: String,
 }
 
 /// Why a header is unusable.
@@ -55,11 +55,11 @@ impl Header {
     /// Encodes the header as a slot. A long error message is cut.
     pub fn encode(&self) -> std::io::Result<[u8; SLOT_BYTES]> {
         let mut truncated = self.clone();
-        let mut end = truncated.words.len().min(ERROR_MAX_BYTES);
-        while !truncated.words.is_char_boundary(end) {
+        let mut end = truncated.error.len().min(ERROR_MAX_BYTES);
+        while !truncated.error.is_char_boundary(end) {
             end -= 1;
         }
-        truncated.words.truncate(end);
+        truncated.error.truncate(end);
 
         let mut body =
             postcard::to_vec(&(&truncated, &truncated.image.past)).map_err(std::io::Error::other)?;
@@ -78,9 +78,9 @@ impl Header {
 
     /// Earlier versions marked an image as failed for good when its disk was full, although it was intact.
     fn without_full_disk_failure(mut self) -> Self {
-        if self.image.failed && self.words.starts_with(LEGACY_FULL_DISK_ERROR) {
+        if self.image.failed && self.error.starts_with(LEGACY_FULL_DISK_ERROR) {
             self.image.failed = false;
-            self.words.clear();
+            self.error.clear();
         }
         self
     }
@@ -154,7 +154,7 @@ mod tests {
     fn header(count: u64) -> Header {
         let mut image = ImageHeader::new(VolumeName::new("mail").unwrap(), ReplicaId(7), 1 << 20);
         image.promised = 3;
-        Header { version: HEADER_VERSION, count, image, formatted: true, words: String::new() }
+        Header { version: HEADER_VERSION, count, image, formatted: true, error: String::new() }
     }
 
     #[test]
@@ -191,12 +191,12 @@ mod tests {
     fn an_image_failed_by_a_full_disk_is_used_again_and_a_broken_one_is_not() {
         let mut full = header(4);
         full.image.failed = true;
-        full.words = "the disk is full: once there is room, the replica is made again".into();
+        full.error = "the disk is full: once there is room, the replica is made again".into();
         assert_eq!(Header::decode(&full.encode().unwrap()), Ok(header(4)));
 
         let mut broken = header(4);
         broken.image.failed = true;
-        broken.words = "the disk failed: Input/output error".into();
+        broken.error = "the disk failed: Input/output error".into();
         assert_eq!(Header::decode(&broken.encode().unwrap()), Ok(broken));
     }
 
@@ -233,9 +233,9 @@ mod tests {
 
     #[test]
     fn a_long_failure_text_is_truncated() {
-        let long = Header { words: "é".repeat(4000), ..header(1) };
+        let long = Header { error: "é".repeat(4000), ..header(1) };
         let slot = long.encode().unwrap();
         let back = Header::choose([&slot, &[0; SLOT_BYTES]]).unwrap();
-        assert!(back.words.len() <= ERROR_MAX_BYTES && back.words.starts_with('é'));
+        assert!(back.error.len() <= ERROR_MAX_BYTES && back.error.starts_with('é'));
     }
 }

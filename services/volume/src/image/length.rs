@@ -26,8 +26,8 @@ impl Image {
         }
 
         self.update(|h| {
-            if image.failed && h.words.is_empty() {
-                h.words = error.to_string();
+            if image.failed && h.error.is_empty() {
+                h.error = error.to_string();
             }
             h.image = image.clone();
         })?;
@@ -54,7 +54,7 @@ impl Image {
             self.snapshots.change_image(&rest, || self.file.set_len(end))?;
         }
 
-        self.checksums.cut(extents_of(old_bytes))?;
+        self.checksums.invalidate_from(extents_of(old_bytes))?;
         self.file.set_len(DATA_OFFSET + size_bytes)?;
         self.file.sync_all().map_err(direct_read::sync_error)
     }

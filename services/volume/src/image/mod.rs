@@ -137,7 +137,7 @@ impl Image {
             count: 1,
             image: ImageHeader::new(volume.clone(), id, size),
             formatted: false,
-            words: String::new(),
+            error: String::new(),
         };
         // The image is created under another name first, so that a crash leaves no image rather than a broken one.
         let temporary = path.with_extension("new");
@@ -213,7 +213,7 @@ impl Image {
             return Err(truncated(DATA_OFFSET + stored.size_bytes));
         }
         if stored.failed && !accept_failed {
-            return Err(ImageError::Failed(header.words));
+            return Err(ImageError::Failed(header.error));
         }
         if stored.size_bytes > SIZE_MAX_BYTES {
             return Err(ImageError::TooLarge(stored.size_bytes));
@@ -230,11 +230,11 @@ impl Image {
 
         if header.image.failed {
             tracing::warn!(
-                words = header.words,
+                words = header.error,
                 "opening the image although it is marked as failed: no other replica has the data"
             );
             header.image.failed = false;
-            header.words = String::new();
+            header.error = String::new();
         }
         Self::from_parts(path, file, header, marks, map)
     }
@@ -309,8 +309,7 @@ impl Image {
     }
 
     /// Changes the header; the next [`Self::sync`] makes that durable.
-    #[deprecated = "note=>update_without_sync"]
-    pub fn note(&self, change: impl FnOnce(&mut Header)) -> io::Result<()> {
+    pub fn update_without_sync(&self, change: impl FnOnce(&mut Header)) -> io::Result<()> {
         self.write_header(change, ReadWriteFlags::empty())
     }
 
@@ -422,7 +421,7 @@ impl Image {
     pub fn is_unused(&self, extent: u64) -> bool {
         let (_, length) = self.place(extent);
         let unused = self.hash_of_hole(extent).and_then(|hole| match hole {
-            Some(zeros) => Ok(self.checksums.of(extent, length, &zeros)? != ChecksumState::Broken),
+            Some(zeros) => Ok(self.checksums.verify(extent, length, &zeros)? != ChecksumState::Broken),
             None => Ok(false),
         });
         unused.inspect_err(|e| tracing::debug!(extent, error = %e, "not marking ahead")).unwrap_or(false)
@@ -450,11 +449,11 @@ impl Image {
 
     /// The extents in the dirty-extent map.
     pub fn dirty_extents(&self) -> BTreeSet<u64> {
-        self.map.lock().set()
+        self.map.lock().set_extents()
     }
 
     pub fn marked(&self) -> BTreeSet<u64> {
-        self.marks.lock().set()
+        self.marks.lock().set_extents()
     }
 
     /// The state with which the replication protocol starts.
@@ -533,7 +532,7 @@ impl Image {
         let hash = hash.inspect_err(|e| tracing::warn!(extent, error = %e, "can't read an extent")).ok();
 
         let checksum = match hash {
-            Some(hash) => self.checksums.of(extent, length, &hash).unwrap_or_else(|e| {
+            Some(hash) => self.checksums.verify(extent, length, &hash).unwrap_or_else(|e| {
                 // An unreadable checksum proves nothing.
                 tracing::warn!(extent, error = %e, "can't read the checksum of an extent");
                 ChecksumState::Absent

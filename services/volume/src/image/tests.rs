@@ -28,7 +28,7 @@ fn written_data_is_there_after_reopening() {
     image.set_dirty(&[], &[5]).unwrap();
     image.store(&write(EXTENT_BYTES - 2, 4), b"data").unwrap();
     image.update(|h| h.image.promised = 5).unwrap();
-    image.note(|h| h.image.durable_seq = 9).unwrap();
+    image.update_without_sync(|h| h.image.durable_seq = 9).unwrap();
     image.sync().unwrap();
 
     let image = Image::open(&path, &name(), ReplicaId(1)).unwrap();
@@ -188,7 +188,7 @@ fn missing_foreign_truncated_and_failed_images_are_distinguished_and_unchanged()
     image
         .update(|h| {
             h.image.failed = true;
-            h.words = "I/O error".into();
+            h.error = "I/O error".into();
         })
         .unwrap();
     let failed = Image::open(&path, &name(), ReplicaId(1)).unwrap_err();
@@ -209,7 +209,7 @@ fn a_failed_image_stays_failed_until_its_header_is_changed() {
     let (path, image) = create_image(&dir);
     let give_up = |h: &mut Header| {
         h.image.failed = true;
-        h.words = "I/O error".into();
+        h.error = "I/O error".into();
     };
     image.update(give_up).unwrap();
     drop(image);
@@ -218,7 +218,7 @@ fn a_failed_image_stays_failed_until_its_header_is_changed() {
     drop(despite_failure());
     assert!(matches!(Image::open(&path, &name(), ReplicaId(1)), Err(ImageError::Failed(_))), "only read");
     despite_failure().save_without_failure().unwrap();
-    assert_eq!(Image::open(&path, &name(), ReplicaId(1)).unwrap().header().words, "");
+    assert_eq!(Image::open(&path, &name(), ReplicaId(1)).unwrap().header().error, "");
 }
 
 #[test]
@@ -232,7 +232,7 @@ fn a_rolled_back_disk_is_detected_by_its_older_header() {
     let count_of = |path: &Path| Image::open(path, &name(), ReplicaId(1)).unwrap().header().count;
     assert_eq!(count_of(&old), image.durable_count());
 
-    image.note(|h| h.image.durable_seq = 9).unwrap();
+    image.update_without_sync(|h| h.image.durable_seq = 9).unwrap();
     assert_eq!(count_of(&old), image.durable_count(), "the disk may not have the new one yet");
     image.sync().unwrap();
     assert!(count_of(&old) < image.durable_count());
@@ -245,7 +245,7 @@ fn a_header_is_on_the_disk_before_the_one_before_it_is_overwritten() {
     let (_, image) = create_image(&dir);
     for seq in 1..4 {
         let before = image.header().count;
-        image.note(|h| h.image.durable_seq = seq).unwrap();
+        image.update_without_sync(|h| h.image.durable_seq = seq).unwrap();
         assert_eq!(image.durable_count(), before);
     }
 }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use thermidor_model::NodeId;
 use thermidor_model::scrub::ChecksumState;
-use thermidor_replication::{Op, PieceHashes, Pieces};
+use thermidor_replication::{ChunkHashes, Chunks, Op};
 
 /// How much is read at once from an extent that cannot be read as a whole, in bytes: disks lose at least that much.
 const BLOCK_BYTES: usize = 4096;
@@ -18,8 +18,7 @@ pub struct FailedRead {
     /// The extent. `None` if the disk reads nothing any longer, or the image was truncated or deleted.
     pub extent: Option<u64>,
     /// The replica that was sent the readable rest of the extent.
-    #[deprecated = "given=>sent_to"]
-    pub given: Option<NodeId>,
+    pub sent_to: Option<NodeId>,
     pub error: io::Error,
 }
 
@@ -103,7 +102,7 @@ impl Image {
         tracing::warn!(extent, %error, "the disk can't read an extent");
         let is_bad_sector = self.is_bad_sector(error);
         let error = io::Error::new(error.kind(), error.to_string());
-        let failed = FailedRead { extent: is_bad_sector.then_some(extent), given: None, error };
+        let failed = FailedRead { extent: is_bad_sector.then_some(extent), sent_to: None, error };
         self.lost.lock().failed_reads.push(failed);
     }
 
@@ -111,7 +110,10 @@ impl Image {
     pub fn record_incomplete_copy(&self, extent: u64, to: NodeId) {
         let error = io::Error::other("part of an extent can't be read");
         // This entry goes before others for the same extent, because the replica has no better copy of it.
-        self.lost.lock().failed_reads.insert(0, FailedRead { extent: Some(extent), given: Some(to), error });
+        self.lost
+            .lock()
+            .failed_reads
+            .insert(0, FailedRead { extent: Some(extent), sent_to: Some(to), error });
     }
 
     /// Returns the failed reads since the last call.
@@ -193,9 +195,9 @@ impl Image {
 
     /// Hashes an extent for the primary's comparison. A bad sector gives a hash that no data has, so that the extent is
     /// written anew. Only a disk that reads nothing any longer is an error.
-    pub fn hash_for_resync(&self, extent: u64) -> io::Result<PieceHashes> {
+    pub fn hash_for_resync(&self, extent: u64) -> io::Result<ChunkHashes> {
         if self.is_hole(extent)? {
-            return Ok(PieceHashes::new());
+            return Ok(ChunkHashes::new());
         }
 
         match self.extent(extent) {
@@ -208,7 +210,7 @@ impl Image {
     }
 
     /// Hashes an extent on the primary, for [`Self::differing_pieces`]. Fails if a part of it is unreadable.
-    pub fn hash_to_compare(&self, extent: u64) -> io::Result<PieceHashes> {
+    pub fn hash_to_compare(&self, extent: u64) -> io::Result<ChunkHashes> {
         if let Ok(true) = self.is_hole(extent) {
             return Ok(chunk_hashes::of_hole().to_vec());
         }
@@ -223,22 +225,22 @@ impl Image {
     pub fn differing_pieces(
         &self,
         extent: u64,
-        ours: io::Result<PieceHashes>,
+        ours: io::Result<ChunkHashes>,
         theirs: &[[u8; 32]],
-    ) -> Pieces {
+    ) -> Chunks {
         let theirs = if theirs.is_empty() { chunk_hashes::of_hole() } else { theirs };
         let error = match ours {
-            Ok(ours) => return Pieces::differing(&ours, theirs),
+            Ok(ours) => return Chunks::differing(&ours, theirs),
             Err(error) => error,
         };
 
         let (_, length) = self.place(extent);
         if let Some(hash) = chunk_hashes::extent_hash(theirs)
-            && let Ok(ChecksumState::Whole) = self.checksums.of(extent, length, &hash)
+            && let Ok(ChecksumState::Whole) = self.checksums.verify(extent, length, &hash)
         {
-            return Pieces::NONE;
+            return Chunks::NONE;
         }
         self.log_unreadable(extent, &error);
-        Pieces::ALL
+        Chunks::ALL
     }
 }

@@ -118,8 +118,7 @@ pub struct PrimaryView {
     /// The last of the owner's ticks at which the lease was paused.
     pub last_paused: Option<Instant>,
     /// Counts the owner's ticks; if it stops, the owner is stuck.
-    #[deprecated = "beats=>ticks"]
-    pub beats: u64,
+    pub ticks: u64,
 }
 
 /// The handle of the primary role, and the [`Device`] that is exported.
@@ -280,14 +279,12 @@ impl Primary {
     }
 
     /// Whether the primary may answer requests now.
-    #[deprecated = "serves=>is_serving"]
-    pub fn serves(&self) -> bool {
+    pub fn is_serving(&self) -> bool {
         !self.fenced.is_set() && self.lease.holds()
     }
 
     /// Whether the primary may answer requests. If the lease is paused, waits for the end of the pause first.
-    #[deprecated = "serves_after_pause=>is_serving_after_pause"]
-    pub fn serves_after_pause(&self) -> bool {
+    pub fn is_serving_after_pause(&self) -> bool {
         while !self.fenced.is_set() {
             match self.lease.standing() {
                 Standing::Held { .. } => return true,
@@ -332,8 +329,7 @@ impl Primary {
     }
 
     /// Records whether the replica of a session keeps a durable snapshot.
-    #[deprecated = "note_durable_snapshot=>record_durable_snapshot"]
-    pub(crate) fn note_durable_snapshot(&self, session: u64, is_kept: bool) {
+    pub(crate) fn record_durable_snapshot(&self, session: u64, is_kept: bool) {
         let mut sessions = self.sessions_with_snapshot.lock();
         if is_kept {
             sessions.insert(session);
@@ -392,7 +388,7 @@ impl Device for Primary {
         }
 
         // The lease is checked after the read, because it must still be held when the answer goes out.
-        if self.serves_after_pause() {
+        if self.is_serving_after_pause() {
             return Ok(());
         }
         self.fence("the lease has ended".into());
@@ -407,7 +403,7 @@ impl Device for Primary {
     /// empty volume costs nothing.
     fn punch(&self, offset: u64, length: u64, done: Done) {
         let (offset, length) = match self.disk.image().data_in(offset, length) {
-            Ok(None) if self.serves() => return done(Ok(())),
+            Ok(None) if self.is_serving() => return done(Ok(())),
             Ok(Some(from)) => (from, offset + length - from),
             // `change` refuses or fails the request, like any other.
             Ok(None) | Err(_) => (offset, length),

@@ -3,7 +3,7 @@
 
 use super::super::framing::Outgoing;
 use super::super::image::FailedRead;
-use super::super::io_threads::{Disk, LocalHashes, error_text, failed};
+use super::super::io_threads::{Disk, LocalHashes, error_text, failure_event};
 use super::super::owner_lock::OwnerLock;
 use super::super::replica_session::Session;
 use super::super::watched::Changes;
@@ -229,13 +229,12 @@ impl PrimaryOwner {
             DeviceOp::Change(_) => self.unflushed = self.unflushed.or_else(|| Some(Instant::now())),
             DeviceOp::Flush => self.unflushed = None,
         }
-        let request = self.await_answer(payload, done);
+        let request = self.register_request(payload, done);
         self.handle([PrimaryEvent::Device { request, op }]);
     }
 
     /// Stores a request until it is answered, and returns its number.
-    #[deprecated = "await_answer=>register_request"]
-    pub(crate) fn await_answer(&mut self, payload: Bytes, done: Done) -> u64 {
+    pub(crate) fn register_request(&mut self, payload: Bytes, done: Done) -> u64 {
         self.requests += 1;
         self.waiting.insert(self.requests, (payload, done));
         self.requests
@@ -250,10 +249,10 @@ impl PrimaryOwner {
 
     /// Reports unreadable extents to the state machine, which decides which of them may be sent incompletely.
     fn report_unreadable(&mut self) {
-        for FailedRead { extent, given, error } in self.disk.image().take_failed_reads() {
+        for FailedRead { extent, sent_to: given, error } in self.disk.image().take_failed_reads() {
             let event = match extent {
                 Some(extent) => PrimaryEvent::Unreadable { extent, given, error: error_text(&error) },
-                None => PrimaryEvent::Local(failed(&error)),
+                None => PrimaryEvent::Local(failure_event(&error)),
             };
             self.handle([event]);
         }
@@ -296,7 +295,7 @@ impl PrimaryOwner {
             }
             PrimaryEffect::Forget { up_to } => self.payloads = self.payloads.split_off(&(up_to + 1)),
             PrimaryEffect::Send { replica, session, frame } => self.send(replica, session, frame, events),
-            PrimaryEffect::Close { replica, session, why } => {
+            PrimaryEffect::Close { replica, session, reason: why } => {
                 let last_logged = self.last_logged.insert(replica, why.clone());
                 if last_logged.as_ref() != Some(&why) {
                     tracing::info!(replica, session, why, "closed the session to a replica");
@@ -317,7 +316,7 @@ impl PrimaryOwner {
             PrimaryEffect::Differs { extent, found } => tracing::warn!(extent, ?found, "the replicas differ"),
             PrimaryEffect::Reply { request, ok } => self.reply(request, ok),
             PrimaryEffect::Propose(command) => self.propose(command),
-            PrimaryEffect::Fenced { why } => {
+            PrimaryEffect::Fenced { reason: why } => {
                 self.revoke(&why);
                 self.sessions.clear();
             }
@@ -333,7 +332,7 @@ impl PrimaryOwner {
 
         if matches!(&effect, LocalEffect::Mark { mark, .. } if !mark.is_empty()) {
             // The replicas need the same mark, and can write it meanwhile.
-            self.sessions.values().for_each(Session::hurry);
+            self.sessions.values().for_each(Session::send_held);
         }
         if let LocalEffect::SaveHeader { header, .. } = &effect
             && header.failed
@@ -428,7 +427,7 @@ impl PrimaryOwner {
         if self.machine.is_paused() {
             view.last_paused = Some(Instant::now());
         }
-        view.beats += 1;
+        view.ticks += 1;
     }
 }
 

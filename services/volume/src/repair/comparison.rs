@@ -81,7 +81,7 @@ impl Repair<'_> {
         let before = self.wait_for(|| self.primary.view().scrub).map_err(unfinished)?.pass;
         self.wait_for_comparison(|_, record| {
             // The event is ignored until a pass that a person has asked for has ended.
-            if record.pass == before || (record.running && !record.asked) {
+            if record.pass == before || (record.running && !record.is_requested) {
                 self.primary.enqueue(PrimaryEvent::Check);
             }
             if record.pass > before && !record.running {

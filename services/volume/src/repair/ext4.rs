@@ -3,7 +3,7 @@
 
 use crate::health::{Checked, Damage, Obstacle};
 use crate::image::Image;
-use crate::loop_device::{DeviceError, VolumePaths, is_formatted, step, tool, tool_command};
+use crate::loop_device::{DeviceError, VolumePaths, is_formatted, run_tool, step_error, tool_command};
 use std::ffi::OsStr;
 use std::path::Path;
 use std::process::Command;
@@ -53,11 +53,11 @@ pub fn e2fsck(paths: &VolumePaths, is_full: bool) -> Result<Option<Checked>, Dev
     if matches!(checked, Ok(None)) {
         let request = format!("set_super_value state {HAS_ERRORS}");
         let arguments = ["-w", "-n", "-R", &request].map(OsStr::new);
-        if let Err(e) = tool("debugfs", arguments.into_iter().chain([device.as_os_str()])) {
+        if let Err(e) = run_tool("debugfs", arguments.into_iter().chain([device.as_os_str()])) {
             tracing::warn!(error = %e, "can't record that e2fsck has failed, so other radiators will try it too");
         }
     }
 
     paths.detach()?;
-    checked.map_err(step("starting", Path::new("e2fsck")))
+    checked.map_err(step_error("starting", Path::new("e2fsck")))
 }

@@ -95,7 +95,7 @@ impl Repair<'_> {
             let repairs = self.primary.view().own_repairs;
             self.with_state(|state| state.repairs_at_mount = repairs);
             let refusal = match self.attachment.mount(self.primary) {
-                Err(e) if e.is_damage() && self.primary.serves_after_pause() => e,
+                Err(e) if e.is_damage() && self.primary.is_serving_after_pause() => e,
                 Err(e) => return Err(e),
                 Ok(()) => {
                     // The list is made before the service starts and deletes files itself.
@@ -259,8 +259,9 @@ impl Repair<'_> {
         let mut lost = Vec::new();
         if before.has_changed {
             let mut mounted = MountedSnapshot::make(before.snapshot.clone()).map_err(io::Error::other)?;
-            let compared =
-                lost_files::compare(&mounted.point(), &paths.mount(), || self.primary.serves_after_pause());
+            let compared = lost_files::compare(&mounted.point(), &paths.mount(), || {
+                self.primary.is_serving_after_pause()
+            });
             mounted.unmount().or_else(|_| mounted.force_remove()).map_err(io::Error::other)?;
             lost = compared?;
         }
@@ -295,7 +296,7 @@ impl Repair<'_> {
     }
 
     fn ensure_serving(&self) -> Result<(), AttachError> {
-        if !self.primary.serves_after_pause() {
+        if !self.primary.is_serving_after_pause() {
             return Err(AttachError::Fenced("its repair was interrupted".into()));
         }
         Ok(())
@@ -324,8 +325,7 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(5);
 const REPAIR_INTERVAL_MIN: Duration = Duration::from_secs(24 * 3600);
 
 impl Process {
-    #[deprecated = "ask_for_full_check=>request_full_check"]
-    pub(crate) fn ask_for_full_check(&self, check: FullCheck) -> Result<(), Refused> {
+    pub(crate) fn request_full_check(&self, check: FullCheck) -> Result<(), Refused> {
         let state = self.state.lock();
         let mut repair = self.repair.lock();
         match (&state.role, &repair.damage) {

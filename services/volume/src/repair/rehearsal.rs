@@ -45,7 +45,7 @@ impl Base for ReadRecorder {
 
     /// An unreadable extent is not reported to the primary, because the comparison will fetch it from another replica.
     fn read(&self, into: &mut [u8], offset: u64) -> io::Result<()> {
-        if !self.primary.serves_after_pause() {
+        if !self.primary.is_serving_after_pause() {
             return Err(io::Error::other("the lease has ended"));
         }
         let end = offset + into.len() as u64;

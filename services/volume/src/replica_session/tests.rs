@@ -57,7 +57,7 @@ async fn pair() -> [TlsStream<Stream>; 2] {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let near = Stream::connect(listener.local_addr().unwrap()).await.unwrap();
     let far = listener.accept().await.unwrap().0;
-    tune(&near).unwrap();
+    set_socket_options(&near).unwrap();
     let name = ServerName::try_from("radiator.test").unwrap();
     let connector = TlsConnector::from(Arc::new(client));
     let acceptor = TlsAcceptor::from(Arc::new(server));
@@ -149,7 +149,7 @@ async fn a_write_waits_for_the_next_frame_unless_it_is_hurried_or_the_last() {
     };
 
     let first = hold_one();
-    near.hurry();
+    near.send_held();
     assert!(matches!(next(), Received::Frame(Frame::Op { seq, .. }, _) if seq == first));
 
     let last = hold_one();

@@ -4,7 +4,7 @@
 use super::copy_on_write::chunks_of;
 use super::metadata::SnapshotMetadata;
 use super::{
-    Bytes, Origin, PIECE_BYTES, Snapshot, SnapshotError, Snapshots, folder, for_each_snapshot, sync_image,
+    Bytes, CHUNK_BYTES, Origin, Snapshot, SnapshotError, Snapshots, folder, for_each_snapshot, sync_image,
     usable_space,
 };
 use std::collections::BTreeSet;
@@ -112,7 +112,7 @@ pub(super) fn make_room(snapshots: &[Arc<Snapshot>], changed_bytes: u64) {
     let others = Vec::from_iter(snapshots.iter().filter(|it| !it.about.before_repair && it.uses_space()));
 
     // The image may grow by the change, and each snapshot by the chunks that it touches.
-    let needed_bytes = (changed_bytes + 2 * PIECE_BYTES) * (snapshots.len() as u64 + 1);
+    let needed_bytes = (changed_bytes + 2 * CHUNK_BYTES) * (snapshots.len() as u64 + 1);
     // The snapshots report an error themselves when they ask for room.
     if !others.is_empty() && usable_space(file).is_ok_and(|room_bytes| room_bytes < needed_bytes) {
         for snapshot in &others {
@@ -137,7 +137,7 @@ impl Snapshot {
             Bytes::Kept { kept, .. } => chunks.iter().filter(|chunk| !kept.is_kept(**chunk)).count(),
             Bytes::Shared(_) | Bytes::Nothing => chunks.len(),
         };
-        count as u64 * PIECE_BYTES
+        count as u64 * CHUNK_BYTES
     }
 }
 

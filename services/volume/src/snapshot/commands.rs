@@ -6,7 +6,7 @@ use crate::attachment::AttachError;
 use crate::control::Refused;
 use crate::health::Damage;
 use crate::image::Image;
-use crate::io_threads::FULL;
+use crate::io_threads::DISK_FULL_MESSAGE;
 use crate::primary::Primary;
 use crate::role::{Process, Role};
 use crate::secondary::{SecondaryView, StreamPosition};
@@ -57,7 +57,7 @@ impl Process {
         match (&state.disk, &state.role) {
             (Some((_, disk)), _) => Ok(disk.image().clone()),
             (None, Role::Idle(reason)) => Err(Refused::NoImage(reason.clone())),
-            (None, Role::Full) => Err(Refused::NoImage(FULL.into())),
+            (None, Role::Full) => Err(Refused::NoImage(DISK_FULL_MESSAGE.into())),
             (None, _) => Err(Refused::NoImage("the image does not exist yet".into())),
         }
     }
@@ -67,10 +67,12 @@ impl Process {
         let me = self.options.node;
         let record = state.configured.as_ref().map(|c| &c.record);
         match &state.role {
-            Role::Primary { primary, .. } if primary.serves() => Ok(SnapshotPoint::Primary(primary.clone())),
+            Role::Primary { primary, .. } if primary.is_serving() => {
+                Ok(SnapshotPoint::Primary(primary.clone()))
+            }
             Role::Primary { .. } | Role::Ending(_) => Err(not_now("the device is paused or cut off")),
             Role::Idle(reason) => Err(Refused::NoImage(reason.clone())),
-            Role::Full => Err(Refused::NoImage(FULL.into())),
+            Role::Full => Err(Refused::NoImage(DISK_FULL_MESSAGE.into())),
             Role::Unconfigured => Err(not_now("the volume process has not received its configuration yet")),
             Role::Secondary(secondary) => match (secondary.view(), record) {
                 (SecondaryView { failed: Some(reason), .. }, _) => Err(Refused::NoImage(reason)),
@@ -108,7 +110,7 @@ impl Process {
 
         // The snapshot is valid only if its point still holds now that it was taken.
         let consistent = match snapshot_point {
-            SnapshotPoint::Primary(primary) if primary.serves() => Ok(()),
+            SnapshotPoint::Primary(primary) if primary.is_serving() => Ok(()),
             SnapshotPoint::Primary(_) => Err(not_now("the device was paused or cut off meanwhile")),
             SnapshotPoint::Secondary(stream) => self.wait_until_flushed(&stream).await,
             SnapshotPoint::AtRest { frames } => self.ensure_idle(frames).await,
@@ -129,7 +131,7 @@ impl Process {
 
         self.changes.send_replace(());
         let view = snapshot.view();
-        tracing::info!(snapshot = %view.name, way = %view.way, held_us = view.held_us, "took a snapshot");
+        tracing::info!(snapshot = %view.name, way = %view.method, held_us = view.held_us, "took a snapshot");
         Ok(view)
     }
 
@@ -159,7 +161,8 @@ impl Process {
         let mut stored = None;
         loop {
             let view = self.secondary_view().await?;
-            let Some(stream) = view.stream.filter(|s| s.is_of(began) && s.whole && !view.torn) else {
+            let Some(stream) = view.stream.filter(|s| s.is_same_stream(began) && s.whole && !view.torn)
+            else {
                 return Err(interrupted("the connection to the active radiator broke off meanwhile"));
             };
             if stream.durable >= *stored.get_or_insert(stream.received) {
@@ -254,8 +257,7 @@ impl Process {
 
     /// Gives up snapshots that are too old or need too much space, and unmounts them. This is a task of its own,
     /// because a command about a snapshot may take seconds.
-    #[deprecated = "look_after_snapshots=>maintain_snapshots"]
-    pub(crate) async fn look_after_snapshots(self: Arc<Self>) {
+    pub(crate) async fn maintain_snapshots(self: Arc<Self>) {
         let mut changes = self.changes.subscribe();
         loop {
             while self.snapshot_views().is_empty() && self.mounted.lock().is_empty() {

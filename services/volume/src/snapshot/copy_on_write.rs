@@ -23,8 +23,7 @@ use std::time::{Duration, Instant};
 use thermidor_host::disk_space::DiskSpace;
 
 /// The size of a chunk, in bytes. Small, because a write waits until it is copied.
-#[deprecated = "PIECE_BYTES=>CHUNK_BYTES"]
-pub const PIECE_BYTES: u64 = 64 << 10;
+pub const CHUNK_BYTES: u64 = 64 << 10;
 /// Disks lose at least so many bytes at once.
 const BLOCK_BYTES: usize = 4096;
 /// How long one operation may wait while its old data is copied: less than a replica may be silent. A durable snapshot
@@ -92,12 +91,12 @@ fn is_zero(bytes: &[u8]) -> bool {
 }
 
 fn map_bytes(about: &SnapshotMetadata) -> u64 {
-    about.size_bytes.div_ceil(PIECE_BYTES).div_ceil(8)
+    about.size_bytes.div_ceil(CHUNK_BYTES).div_ceil(8)
 }
 
 /// The chunks that a range of the device touches.
 pub fn chunks_of(bytes: Range<u64>) -> Range<u64> {
-    bytes.start / PIECE_BYTES..bytes.end.div_ceil(PIECE_BYTES)
+    bytes.start / CHUNK_BYTES..bytes.end.div_ceil(CHUNK_BYTES)
 }
 
 impl CopiedBlocks {
@@ -134,7 +133,7 @@ impl CopiedBlocks {
             kept_max_bytes: if about.before_repair { u64::MAX } else { about.kept_max_bytes },
             is_durable: about.before_repair,
             is_invalidated: AtomicBool::new(false),
-            buffer: Mutex::new(vec![0; PIECE_BYTES as usize]),
+            buffer: Mutex::new(vec![0; CHUNK_BYTES as usize]),
             refusal: Mutex::default(),
         };
 
@@ -198,7 +197,7 @@ impl CopiedBlocks {
         let mut hole = 0;
         loop {
             let data = next_data(image, hole)?.min(self.size_bytes);
-            for chunk in hole.div_ceil(PIECE_BYTES)..data / PIECE_BYTES {
+            for chunk in hole.div_ceil(CHUNK_BYTES)..data / CHUNK_BYTES {
                 map[(chunk / 8) as usize] |= 1 << (chunk % 8);
             }
             if data == self.size_bytes {
@@ -225,7 +224,7 @@ impl CopiedBlocks {
     pub fn keep_chunks(&self, image: &File, chunks: impl IntoIterator<Item = u64>) -> Result<(), CopyError> {
         let began = Instant::now();
         let is_missing =
-            |chunk: &u64| *chunk < self.size_bytes.div_ceil(PIECE_BYTES) && !self.is_kept(*chunk);
+            |chunk: &u64| *chunk < self.size_bytes.div_ceil(CHUNK_BYTES) && !self.is_kept(*chunk);
         let mut missing = chunks.into_iter().filter(is_missing).peekable();
 
         while missing.peek().is_some() {
@@ -249,8 +248,8 @@ impl CopiedBlocks {
     fn copy(&self, image: &File, chunks: &[u64], buffer: &mut [u8], began: Instant) -> Result<(), CopyError> {
         let mut data_from = 0;
         for chunk in chunks {
-            let from = chunk * PIECE_BYTES;
-            let until = (from + PIECE_BYTES).min(self.size_bytes);
+            let from = chunk * CHUNK_BYTES;
+            let until = (from + CHUNK_BYTES).min(self.size_bytes);
             if data_from <= from {
                 data_from = next_data(image, from)?;
             }
@@ -300,8 +299,8 @@ impl CopiedBlocks {
         let mut at = offset;
         let mut rest = into;
         while !rest.is_empty() {
-            let chunk = at / PIECE_BYTES;
-            let length = ((chunk + 1) * PIECE_BYTES - at).min(rest.len() as u64) as usize;
+            let chunk = at / CHUNK_BYTES;
+            let length = ((chunk + 1) * CHUNK_BYTES - at).min(rest.len() as u64) as usize;
             let (part, tail) = std::mem::take(&mut rest).split_at_mut(length);
 
             if !self.is_kept(chunk) {

@@ -36,8 +36,8 @@ pub struct SnapshotMetadata {
     pub name: SnapshotName,
     /// When the snapshot was taken, in Unix milliseconds.
     pub taken_ms: u64,
-    #[deprecated = "way=>method"]
-    pub way: SnapshotMethod,
+    #[serde(rename = "way")]
+    pub method: SnapshotMethod,
     /// Whether the snapshot was taken before a repair. Such a snapshot is durable, and has no limit of age or size.
     /// Version 0.2.0 made a plain copy, and called that a reflink.
     #[serde(default)]
@@ -65,7 +65,7 @@ impl SnapshotMetadata {
             version: METADATA_VERSION,
             name,
             taken_ms: unix_ms(),
-            way: SnapshotMethod::Reflink,
+            method: SnapshotMethod::Reflink,
             before_repair: false,
             boot: boot_id()?,
             replica: origin.replica,
@@ -79,7 +79,7 @@ impl SnapshotMetadata {
 
     /// Whether it was taken before a repair, and has most of its data in the image.
     pub fn is_durable_copy_on_write(&self) -> bool {
-        self.before_repair && self.way == SnapshotMethod::CopyOnWrite && self.lost.is_none()
+        self.before_repair && self.method == SnapshotMethod::CopyOnWrite && self.lost.is_none()
     }
 
     /// Reads the metadata. Returns `None` if there is none.

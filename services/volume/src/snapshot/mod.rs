@@ -13,7 +13,7 @@ pub(crate) mod overlay;
 mod purpose;
 
 pub(crate) use before_repair::{needs_image, set_aside};
-pub use copy_on_write::{PIECE_BYTES, reserve_bytes};
+pub use copy_on_write::{CHUNK_BYTES, reserve_bytes};
 pub(crate) use copy_on_write::{next_data, usable_space};
 pub use metadata::{SnapshotMethod, folder};
 pub use purpose::SnapshotPurpose;
@@ -71,8 +71,8 @@ pub struct SnapshotView {
     pub name: SnapshotName,
     /// When the snapshot was taken, in Unix milliseconds.
     pub taken_ms: u64,
-    #[deprecated = "way=>method"]
-    pub way: SnapshotMethod,
+    #[serde(rename = "way")]
+    pub method: SnapshotMethod,
     #[serde(default)]
     pub before_repair: bool,
     /// The volume's epoch when the snapshot was taken.
@@ -168,7 +168,7 @@ impl Snapshot {
         SnapshotView {
             name: self.about.name.clone(),
             taken_ms: self.about.taken_ms,
-            way: self.about.way,
+            method: self.about.method,
             before_repair: self.about.before_repair,
             epoch: self.about.epoch,
             kept_bytes,
@@ -433,7 +433,7 @@ impl Snapshots {
         }
 
         std::fs::remove_file(&path)?;
-        about.way = SnapshotMethod::CopyOnWrite;
+        about.method = SnapshotMethod::CopyOnWrite;
         let kept = CopiedBlocks::create(&path, &dir.join("map"), &about)?;
         let snapshot = Snapshot::new(dir, about, Bytes::Kept { kept, image: origin.image.try_clone()? });
         Ok(push(&mut self.gate.lock(), snapshot))
@@ -533,7 +533,7 @@ fn load_one(dir: &Path, about: SnapshotMetadata, origin: &Origin) -> io::Result<
 
     let path = dir.join("bytes");
     let size_bytes = about.size_bytes;
-    let (bytes, why) = match about.way {
+    let (bytes, why) = match about.method {
         SnapshotMethod::Reflink => {
             let file = OpenOptions::new().read(true).write(true).open(&path)?;
             let is_whole = file.metadata()?.len() >= DATA_OFFSET + size_bytes;
@@ -563,7 +563,7 @@ fn load_one(dir: &Path, about: SnapshotMetadata, origin: &Origin) -> io::Result<
 /// Gives up all snapshots that depend on the image, before that is created again. No process may use them.
 pub fn invalidate_all(volume_dir: &Path, why: &str) -> io::Result<()> {
     for_each_snapshot(volume_dir, |dir, about| {
-        if about.way == SnapshotMethod::CopyOnWrite && about.lost.is_none() {
+        if about.method == SnapshotMethod::CopyOnWrite && about.lost.is_none() {
             SnapshotMetadata { lost: Some(why.into()), ..about }.write(dir)?;
             OpenOptions::new().write(true).open(dir.join("bytes"))?.set_len(0)?;
         }

@@ -135,18 +135,18 @@ fn a_snapshot_is_exact_after_every_step_of_a_copy() {
     let Bytes::Kept { kept, image: file } = &snapshot.bytes else { panic!("it is a reflink") };
 
     // The data is copied, but the bitmap has not changed yet.
-    let mut chunk = vec![0; PIECE_BYTES as usize];
-    image.read(&mut chunk, PIECE_BYTES).unwrap();
-    kept.file().write_all_at(&chunk, PIECE_BYTES).unwrap();
+    let mut chunk = vec![0; CHUNK_BYTES as usize];
+    image.read(&mut chunk, CHUNK_BYTES).unwrap();
+    kept.file().write_all_at(&chunk, CHUNK_BYTES).unwrap();
     assert!(bytes_of(open_image(dir.path()).snapshots().get(&name("s")).unwrap().as_ref()) == expected);
 
     // The bitmap has changed, but the image has not.
-    kept.keep(file, 0, 3 * PIECE_BYTES).unwrap();
+    kept.keep(file, 0, 3 * CHUNK_BYTES).unwrap();
     let again = open_image(dir.path());
     assert!(bytes_of(&again.snapshots().get(&name("s")).unwrap()) == expected);
 
     // The image has changed too.
-    let op = Op { kind: OpKind::Write, offset: 0, len: 3 * PIECE_BYTES };
+    let op = Op { kind: OpKind::Write, offset: 0, len: 3 * CHUNK_BYTES };
     again.store(&op, &vec![0xee; op.len as usize]).unwrap();
     assert!(bytes_of(&again.snapshots().get(&name("s")).unwrap()) == expected);
     assert!(bytes_of(&snapshot) == expected);
@@ -156,7 +156,7 @@ fn a_snapshot_is_exact_after_every_step_of_a_copy() {
 fn a_copy_on_write_snapshot_ends_with_a_reboot_or_its_image() {
     let (dir, image) = create_image();
     let snapshot = take_snapshot(dir.path(), &image, "s");
-    assert_ne!(snapshot.about.way, SnapshotMethod::Reflink);
+    assert_ne!(snapshot.about.method, SnapshotMethod::Reflink);
     drop(image);
 
     SnapshotMetadata { boot: "another".into(), ..snapshot.about.clone() }.write(&snapshot.dir).unwrap();

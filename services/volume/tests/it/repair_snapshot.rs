@@ -128,7 +128,7 @@ fn a_repairs_snapshot_that_shares_blocks_outlives_a_power_cut_too() {
     write(&image, 0, SIZE, 2);
     image.sync().unwrap();
     let (_disk, image) = disk.after_power_cut();
-    assert_eq!(image.snapshots().all()[0].view().way, SnapshotMethod::Reflink);
+    assert_eq!(image.snapshots().all()[0].view().method, SnapshotMethod::Reflink);
     assert!(snapshot_bytes(&image) == then);
 }
 

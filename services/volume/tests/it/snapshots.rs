@@ -119,7 +119,7 @@ fn take(home: &Home, writer: &Writer, node: NodeId, text: &str) -> Taken {
     let after = writer.begun.load(Ordering::SeqCst);
     eprintln!(
         "{text} on {node}: {} held writes for {} us, letters {before}..{after}",
-        view.way, view.held_us
+        view.method, view.held_us
     );
     Taken { node, view, before, after }
 }
@@ -192,7 +192,7 @@ fn both_are_exact(home: &Home, way: SnapshotMethod) {
         }
     }
     for taken in &all {
-        assert_eq!(taken.view.way, way);
+        assert_eq!(taken.view.method, way);
         // The goal is milliseconds; a machine that runs all other tests too gets more.
         assert!(taken.view.held_us < 1_000_000, "{:?}", taken.view);
         check(home, taken);
@@ -305,7 +305,7 @@ fn a_disk_that_fills_up_drops_the_snapshot_and_not_the_volume() {
     let mut writer = Writer::start(&at);
     writer.goes_on(&home, 5);
     let taken = take(&home, &writer, 1, "s");
-    assert_eq!(taken.view.way, SnapshotMethod::CopyOnWrite);
+    assert_eq!(taken.view.method, SnapshotMethod::CopyOnWrite);
     writer.end();
     let point = mount(&home, &taken);
     board.write_all_at(&noise(9), 0).unwrap();

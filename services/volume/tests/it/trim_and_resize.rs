@@ -137,7 +137,7 @@ fn until_grown(home: &Home, node: NodeId, mount: &Path, size_bytes: u64) {
         home.until("the file system is longer", || mib_of(mount) * MIB > size_bytes * 85 / 100);
     } else {
         home.until("it says why the file system is not longer", || {
-            home.status(node).short.is_some_and(|words| words.contains("resize2fs"))
+            home.status(node).growth_error.is_some_and(|words| words.contains("resize2fs"))
         });
     }
 }
@@ -390,13 +390,13 @@ fn a_replica_without_space_to_grow_is_reported_and_dropped() {
     until_grown(&home, 1, &mount, 4 * SIZE);
     home.until_in_sync(&[1]);
     let mut writer = Writer::go_on(&mount, letters);
-    let words = home.status(2).short.unwrap();
+    let words = home.status(2).growth_error.unwrap();
     assert!(words.contains("needs 33 MiB to grow") && words.contains("MiB left"), "{words}");
     assert!(!matches!(home.status(2).state, ReplicaState::Failed(_)), "it is a replica still");
     writer.goes_on(&home, 5);
     remount(home.radiators[&2].places.dir.parent().unwrap(), 1000);
     home.until_in_sync(&[1, 2]);
-    assert_eq!((home.status(2).short, device_bytes(&home, 2)), (None, 4 * SIZE));
+    assert_eq!((home.status(2).growth_error, device_bytes(&home, 2)), (None, 4 * SIZE));
     writer.goes_on(&home, 5);
     let letters = writer.end();
     home.detach(1).unwrap();
@@ -412,8 +412,8 @@ fn an_active_without_space_keeps_its_size_until_there_is_some() {
     leave_little_room(&home.disks[0]);
     let was = mib_of(&mount);
     home.grow(4 * SIZE);
-    home.until("it says so", || home.status(1).short.is_some());
-    let words = home.status(1).short.unwrap();
+    home.until("it says so", || home.status(1).growth_error.is_some());
+    let words = home.status(1).growth_error.unwrap();
     assert!(words.contains("needs 33 MiB to grow"), "{words}");
     deliver(&mount, 0..5).unwrap();
     assert_eq!((mib_of(&mount), device_bytes(&home, 1)), (was, SIZE));
@@ -421,7 +421,7 @@ fn an_active_without_space_keeps_its_size_until_there_is_some() {
     remount(home.radiators[&1].places.dir.parent().unwrap(), 1000);
     until_grown(&home, 1, &mount, 4 * SIZE);
     let room = |words: String| words.contains("to grow and");
-    home.until("it says nothing of room any more", || !home.status(1).short.is_some_and(room));
+    home.until("it says nothing of room any more", || !home.status(1).growth_error.is_some_and(room));
     home.until_in_sync(&[1, 2]);
     home.detach(1).unwrap();
     all_alike(&home);

@@ -265,7 +265,7 @@ fn a_restart_checks_a_failed_image_and_uses_it_if_no_other_replica_has_the_data(
         Image::open(&home.radiators[&1].places.image(), &crate::home::volume(), home.record().replicas[&1]);
     let give_up = |header: &mut Header| {
         header.image.failed = true;
-        header.words = "the disk failed: Input/output error".into();
+        header.error = "the disk failed: Input/output error".into();
     };
     image.unwrap().update(give_up).unwrap();
     home.launch(1);

@@ -68,10 +68,10 @@ fn shrunk(service: &ServiceName, place: &HomeName, before: BackupSize, now: Back
 fn test_result(test: &TestRestore) -> String {
     match &test.failure {
         None => format!("passed: {test}"),
-        Some(failure) if test.is_inconclusive() || failure.last_passes => {
-            format!("was inconclusive: {}", failure.why)
+        Some(failure) if test.is_inconclusive() || failure.last_is_transient => {
+            format!("was inconclusive: {}", failure.error)
         }
-        Some(failure) => format!("failed: {}", failure.why),
+        Some(failure) => format!("failed: {}", failure.error),
     }
 }
 
@@ -107,7 +107,7 @@ mod tests {
             BackupEvent::RestoreTested {
                 subject: Subject::Service(mail()),
                 place: usb.clone(),
-                result: Box::new(record.drill.unwrap()),
+                result: Box::new(record.test_restore.unwrap()),
             }
         };
 

@@ -11,7 +11,7 @@ pub(super) fn wording(event: &FriendEvent) -> Wording {
             "run `thermidor friend confirm {friend}` once its person sees the same words: {}",
             words.join(" ")
         )),
-        FriendEvent::PairingFailed { why, .. } => pairing_failed(why),
+        FriendEvent::PairingFailed { reason, .. } => pairing_failed(reason),
         FriendEvent::Confirmed { friend } => Wording::new(format!("{friend} is a friend now")),
         FriendEvent::Removed { friend } => Wording::new(format!("{friend} is no longer a friend")),
         FriendEvent::DataDeleted { friend } => {

@@ -22,7 +22,7 @@ pub(super) fn wording(event: &MailEvent) -> Wording {
         MailEventKind::SecurityUpdate(event) => return security_update(service, event),
         MailEventKind::SendLimitReached(refusal) => return of_service(send_limit(refusal)),
         MailEventKind::ChangedOnPage { address, client, change } => {
-            let action = crate::mail::people::deed(change);
+            let action = crate::mail::people::change_text(change);
             format!("{service}: on the page, somebody at {client} {action} for {address}")
         }
         MailEventKind::Relayed { domain, relay, error } => format!(

@@ -7,7 +7,7 @@ use thermidor_model::restore::{FileSets, RestoreSource};
 use thermidor_model::restore_result::{
     MergeCounts, MergeSummary, Remark, SearchSummary, Skipped, SkippedDatabase, backups_of,
 };
-use thermidor_model::spec::suggest::shell_word;
+use thermidor_model::spec::suggest::shell_quote;
 use thermidor_model::superseded::{SUPERSEDED_HINT, newer_copy_text};
 
 pub(super) fn wording(event: &RestoreEvent) -> Wording {
@@ -169,7 +169,7 @@ impl Wording {
 fn skipped_folder(service: &ServiceName, source: &RestoreSource, folder: &str, reason: Skipped) -> Wording {
     let RestoreSource { friend, snapshot, .. } = source;
     let command =
-        format!("thermidor restore {service} {} --from {friend} --snapshot {snapshot}", shell_word(folder));
+        format!("thermidor restore {service} {} --from {friend} --snapshot {snapshot}", shell_quote(folder));
     let merge = format!("`{command}` adds what is missing");
     let copy = format!("`{command} --to FOLDER` gets a copy");
 

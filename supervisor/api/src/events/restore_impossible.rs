@@ -3,7 +3,7 @@
 use super::Wording;
 use crate::format::timestamp;
 use thermidor_model::name::{HomeName, ServiceName};
-use thermidor_model::restore_impossible::{FolderObstacle, Impossible, Listed, PathNotFound};
+use thermidor_model::restore_impossible::{FolderObstacle, Impossible, ListingKind, PathNotFound};
 use thermidor_model::restore_result::{Absence, Names, backups_of};
 
 impl Wording {
@@ -29,7 +29,7 @@ impl Wording {
                 "{path} belongs to a {engine} database that keeps some of its files in another folder, so nothing was changed"
             ))
             .advise(format!("`thermidor restore {service}` takes both back, with all other data of {service}")),
-            Impossible::Database { named, is_part, engine, replacement } => {
+            Impossible::Database { path: named, is_part, engine, replacement } => {
                 let what = if *is_part {
                     format!("part of the {engine} database {}", replacement.path)
                 } else {
@@ -54,7 +54,7 @@ impl Wording {
 }
 
 fn path_not_found(missing: &PathNotFound) -> Wording {
-    let PathNotFound { source, path, nearest, searched, is_since, absent } = missing;
+    let PathNotFound { source, path, nearest, searched, is_time_limited, absent } = missing;
     let content = match nearest {
         Some((listed, names)) => listing(listed, names),
         None => "It has no files at all".into(),
@@ -65,16 +65,16 @@ fn path_not_found(missing: &PathNotFound) -> Wording {
             .advise("if it was deleted earlier, give a time when it was there");
     }
 
-    let since = if *is_since { " since that time" } else { "" };
+    let since = if *is_time_limited { " since that time" } else { "" };
     Wording::new(format!("{text}. None of {}{since} has it{}", backups_of(searched), absences(absent)))
 }
 
-fn listing(listed: &Listed, names: &Names) -> String {
+fn listing(listed: &ListingKind, names: &Names) -> String {
     let start = match listed {
-        Listed::Volumes => "Its volumes are".into(),
-        Listed::Mailboxes => "Its mailboxes are".into(),
-        Listed::MailFolders { account } => format!("The folders of {account} are"),
-        Listed::Files { folder } => format!("In {folder} it has"),
+        ListingKind::Volumes => "Its volumes are".into(),
+        ListingKind::Mailboxes => "Its mailboxes are".into(),
+        ListingKind::MailFolders { account } => format!("The folders of {account} are"),
+        ListingKind::Files { folder } => format!("In {folder} it has"),
     };
     if names.first.is_empty() { format!("{start}: none") } else { format!("{start}: {names}") }
 }
@@ -95,8 +95,11 @@ mod tests {
         let source = RestoreSource { friend, snapshot: "0123abcd".into(), made_ms: 0, remarks: Vec::new() };
         let names = |more| Names { first: vec!["a".into(), "b".into()], more };
         for (nearest, end) in [
-            (Some((Listed::Files { folder: "/srv".into() }, names(3))), "In /srv it has: a, b and 3 more"),
-            (Some((Listed::Volumes, names(0))), "Its volumes are: a, b"),
+            (
+                Some((ListingKind::Files { folder: "/srv".into() }, names(3))),
+                "In /srv it has: a, b and 3 more",
+            ),
+            (Some((ListingKind::Volumes, names(0))), "Its volumes are: a, b"),
             (None, "It has no files at all"),
         ] {
             let missing = PathNotFound {
@@ -104,7 +107,7 @@ mod tests {
                 path: "/srv/x".into(),
                 nearest,
                 searched: Vec::new(),
-                is_since: false,
+                is_time_limited: false,
                 absent: Vec::new(),
             };
             assert_eq!(path_not_found(&missing).text, format!("{source} has nothing at /srv/x. {end}"));

@@ -5,9 +5,9 @@ use thermidor_model::event::SettingEvent;
 
 pub(super) fn wording(event: &SettingEvent) -> Wording {
     Wording::new(match event {
-        SettingEvent::ModeSet { mode, lasts_ms: None } => format!("mode set to {}", mode.word()),
+        SettingEvent::ModeSet { mode, lasts_ms: None } => format!("mode set to {}", mode.name()),
         SettingEvent::ModeSet { mode, lasts_ms: Some(ms) } => {
-            format!("mode set to {} for {}", mode.word(), duration_text(*ms))
+            format!("mode set to {} for {}", mode.name(), duration_text(*ms))
         }
         SettingEvent::TargetSet { radiator, celsius } => {
             format!("target temperature of {radiator} set to {celsius} °C")

@@ -4,7 +4,9 @@ use super::Wording;
 use thermidor_model::ServiceName;
 use thermidor_model::event::{NightlyObstacle, UpdateEvent};
 use thermidor_model::name::joined;
-use thermidor_model::update::{FIRST_BUILD, IF_FULL, UndoPeriod, UpdateEnd, UpdateOutcome, VersionChange};
+use thermidor_model::update::{
+    FIRST_BUILD, FULL_VOLUME_HINT, UndoPeriod, UpdateEnd, UpdateOutcome, VersionChange,
+};
 
 pub(super) fn wording(event: &UpdateEvent) -> Wording {
     match event {
@@ -21,10 +23,10 @@ pub(super) fn wording(event: &UpdateEvent) -> Wording {
         UpdateEvent::Ended { service, outcome } => outcome_wording(service, outcome),
         UpdateEvent::Stuck { service, error } => {
             Wording::new(format!("{service} stays stopped until its earlier data is back in place: {error}"))
-                .advise(IF_FULL)
+                .advise(FULL_VOLUME_HINT)
         }
-        UpdateEvent::NightMissed { app, because, .. } => {
-            let reason = match because {
+        UpdateEvent::NightMissed { app, obstacle, .. } => {
+            let reason = match obstacle {
                 NightlyObstacle::Refused(refusal) => refusal.problem().text,
                 NightlyObstacle::NoRollback(reason) => {
                     format!("it could not be rolled back, because {reason}")
@@ -56,7 +58,7 @@ pub(crate) fn undo_advice(service: &ServiceName) -> String {
 }
 
 pub(crate) fn outcome_wording(service: &ServiceName, outcome: &UpdateOutcome) -> Wording {
-    let why = &outcome.why;
+    let why = &outcome.causes;
     let undo = outcome.undo.map(|period| match period {
         UndoPeriod::Day => format!("for up to a day, {}", undo_advice(service)),
         UndoPeriod::Week => format!("for a week, {}", undo_advice(service)),
@@ -107,9 +109,9 @@ mod tests {
 
     #[test]
     fn events_have_their_sentences() {
-        let ended = |end, why, undo| UpdateEvent::Ended {
+        let ended = |end, causes, undo| UpdateEvent::Ended {
             service: mail(),
-            outcome: UpdateOutcome { end, why, is_applied: true, kept: None, undo },
+            outcome: UpdateOutcome { end, causes, is_applied: true, kept: None, undo },
         };
         let table = [
             (

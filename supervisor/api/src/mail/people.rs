@@ -84,8 +84,7 @@ pub enum MailboxOutcome {
 }
 
 /// Describes a change on the page, as the text that follows "somebody".
-#[deprecated = "deed=>change_text"]
-pub fn deed(change: &MailboxChangeKind) -> String {
+pub fn change_text(change: &MailboxChangeKind) -> String {
     match change {
         MailboxChangeKind::Password => "changed the password".to_owned(),
         MailboxChangeKind::AppPassword { label } => format!("made the app password `{label}`"),

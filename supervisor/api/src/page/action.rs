@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use thermidor_model::heat::Mode;
 use thermidor_model::name::HomeName;
 use thermidor_model::spec::ComfortSpec;
-use thermidor_model::spec::suggest::shell_word;
+use thermidor_model::spec::suggest::shell_quote;
 use thermidor_model::{RadiatorName, ServiceName};
 
 /// The most spans of a schedule that is set on the page.
@@ -16,8 +16,7 @@ pub const SPANS_MAX: usize = 42;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "kebab-case")]
-#[deprecated = "Deed=>PageAction"]
-pub enum Deed {
+pub enum PageAction {
     /// Sets a target. Without `until` it ends at the schedule's next step, or after four hours where there is none.
     Target {
         radiator: RadiatorName,
@@ -171,7 +170,7 @@ pub struct DeedReport {
     pub error: Option<CommandError>,
 }
 
-impl Deed {
+impl PageAction {
     /// Returns the right that the action needs. With only [`Right::Heat`], the daemon also checks the radiator and the
     /// temperature.
     pub fn needs(&self) -> Right {
@@ -216,7 +215,7 @@ impl Deed {
             Self::FollowSchedule { radiator } => format!("target {radiator} auto"),
             Self::SetMode { mode, until } => {
                 option = until.as_ref().map(|time| ("until", time));
-                format!("mode {}", mode.word())
+                format!("mode {}", mode.name())
             }
             Self::SetHeat { radiator, on } => format!("heat {} {radiator}", if *on { "on" } else { "off" }),
             // The page warns beside its button if this ends failover, and shows when the plug may be pulled.
@@ -306,7 +305,7 @@ impl Deed {
 }
 
 pub fn command_line(arguments: &[String]) -> String {
-    arguments.iter().fold("thermidor".to_owned(), |line, word| line + " " + &shell_word(word))
+    arguments.iter().fold("thermidor".to_owned(), |line, word| line + " " + &shell_quote(word))
 }
 
 /// Returns a hash that changes with a room's schedule, and with nothing else in home.yaml.
@@ -337,7 +336,7 @@ mod tests {
 
     #[test]
     fn what_a_person_has_typed_stays_one_argument_and_is_no_option() {
-        let restore = |path: &str, as_of: &str| Deed::Restore {
+        let restore = |path: &str, as_of: &str| PageAction::Restore {
             service: thermidor_model::testing::mail(),
             path: path.into(),
             as_of: Some(as_of.into()),
@@ -348,7 +347,7 @@ mod tests {
             restore("marie/L'été; id", "3d").command(),
             r#"thermidor restore mail --yes --as-of 3d "marie/L'été; id""#
         );
-        let colder = Deed::Target { radiator: "salon".parse().unwrap(), celsius: -3.0, until: None };
+        let colder = PageAction::Target { radiator: "salon".parse().unwrap(), celsius: -3.0, until: None };
         assert_eq!(colder.command(), "thermidor target salon 0");
     }
 }

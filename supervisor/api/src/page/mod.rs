@@ -11,7 +11,7 @@ use crate::mail::people::{MailboxForm, MailboxOutcome, PeopleRequest};
 use crate::mail::queue::QueueRequest;
 use crate::response::requests;
 use crate::{CommandError, Request};
-use action::{Deed, DeedReport};
+use action::{DeedReport, PageAction};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -19,7 +19,7 @@ use thermidor_model::base64_bytes::SharedBytes;
 use thermidor_model::name::UnixMs;
 use thermidor_model::page::{PageLink, PageRole};
 use thermidor_model::{Problem, ProblemCode, RadiatorName};
-use view::{HomeGlance, HomeView, MailboxView};
+use view::{HomeSummary, HomeView, MailboxView};
 
 /// The longest call, in bytes. A whole home.yaml fits.
 pub const CALL_MAX: usize = 4 << 20;
@@ -35,8 +35,8 @@ pub struct PageCall {
     pub token: Option<String>,
     /// Whether the visitor's connection has TLS.
     pub is_secure: bool,
-    #[deprecated = "ask=>request"]
-    pub ask: PageRequest,
+    #[serde(rename = "ask")]
+    pub request: PageRequest,
 }
 
 requests! {
@@ -46,7 +46,7 @@ requests! {
         Changes -> (),
         /// Signs a TLS handshake with the key of the page's certificate, which stays in the daemon.
         Sign { message: SharedBytes } -> SharedBytes,
-        Glance -> HomeGlance,
+        Glance -> HomeSummary,
         /// Returns a link without using it up.
         PeekLink { secret: String } -> PageLink,
         /// Answered with the device's token.
@@ -67,7 +67,7 @@ requests! {
         /// Makes a link for a family member.
         Invite { person: String } -> logins::PageInvitation,
         HomeYaml -> YamlDraft,
-        Act { deed: Deed } -> DeedReport,
+        Act { deed: PageAction } -> DeedReport,
         /// One of the command line's requests.
         Relay { request: Box<Request> },
     }
@@ -108,7 +108,7 @@ pub struct SiteCertificates {
 #[derive(Debug, Clone)]
 pub struct Relayed<A>(pub A);
 
-impl<A: crate::Ask<Table = Request>> crate::Ask for Relayed<A> {
+impl<A: crate::TypedRequest<Table = Request>> crate::TypedRequest for Relayed<A> {
     type Table = PageRequest;
     type Response = A::Response;
 
@@ -224,7 +224,7 @@ impl PageRequest {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Ask, request};
+    use crate::{TypedRequest, request};
 
     #[test]
     fn an_admin_without_tls_has_the_rooms_and_nobody_has_root() {

@@ -10,7 +10,7 @@ use thermidor_model::backup_check::Question;
 use thermidor_model::backup_days::DAYS_SHOWN;
 use thermidor_model::name::{HomeName, UnixMs};
 use thermidor_model::restore::Obstacle;
-use thermidor_model::spec::web_types::published;
+use thermidor_model::spec::web_types::published_ports;
 use thermidor_model::spec::{ComfortSpec, HomeSpec, PageSpec, RecipeSpec, ServiceSpec, WEB_HTTPS};
 use thermidor_model::{ServiceName, State, VolumeName};
 
@@ -127,8 +127,7 @@ pub enum Health {
 
 /// What anybody in the LAN may know. It has no temperature and no mode, which tell whether somebody is at home.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[deprecated = "HomeGlance=>HomeSummary"]
-pub struct HomeGlance {
+pub struct HomeSummary {
     pub level: Level,
     pub quorum: bool,
     pub machines: usize,
@@ -151,7 +150,7 @@ impl From<Condition> for Health {
     }
 }
 
-impl HomeGlance {
+impl HomeSummary {
     pub fn of(home: &HomeStatus, apps: &BTreeMap<String, AppFacts>, now: UnixMs) -> Self {
         let healths = |of_mail: bool| {
             let is_mail = |name| apps.get(name).is_some_and(|app: &AppFacts| app.kind == AppKind::Mail);
@@ -217,9 +216,8 @@ impl HomeView {
         }
     }
 
-    #[deprecated = "glance=>summary"]
-    pub fn glance(&self) -> HomeGlance {
-        HomeGlance::of(&self.status, &self.apps, self.now_ms)
+    pub fn summary(&self) -> HomeSummary {
+        HomeSummary::of(&self.status, &self.apps, self.now_ms)
     }
 }
 
@@ -227,7 +225,7 @@ fn pending_restores(state: &State) -> BTreeMap<ServiceName, PendingRestore> {
     let pending = |service: &ServiceName| {
         let restore = state.restores.get(service).filter(|restore| restore.stage.is_before_the_swap())?;
         let pending = PendingRestore {
-            part: state.restored_part(service, &restore.wish),
+            part: state.restored_part(service, &restore.options),
             obstacle: restore.obstacle.clone(),
             replaces_replica: state.backup_check(service).is_some(),
         };
@@ -292,7 +290,7 @@ impl AppFacts {
             .min_by_key(|site| site.path.len())
             .map(|site| format!("https://{}{port}{}/", site.name, site.path));
 
-        let ports = published(service)
+        let ports = published_ports(service)
             .into_iter()
             .map(|(_, it)| format!("{}{}", it.published, if it.udp { "/udp" } else { "" }));
         let is_project = service.app.as_ref().is_some_and(|app| !app.is_folder);

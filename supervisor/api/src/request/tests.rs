@@ -9,7 +9,7 @@ use thermidor_model::testing::mail;
 
 /// Checks that a request is sent as this line, and that the daemon reads the line as that request.
 #[track_caller]
-fn assert_sent_as(ask: impl Ask<Table = Request>, line: &str) {
+fn assert_sent_as(ask: impl TypedRequest<Table = Request>, line: &str) {
     let request = ask.into_table();
     assert_eq!(serde_json::to_string(&request).unwrap(), line);
     assert_eq!(format!("{:?}", serde_json::from_str::<Request>(line).unwrap()), format!("{request:?}"));
@@ -74,9 +74,9 @@ fn unknown_fields_are_ignored() {
 
 #[test]
 fn a_command_that_was_carried_out_is_answered_as_released_versions_answer_it() {
-    let line = |answer: Done, warnings: Vec<String>| {
-        let answer = Expected::default().with_warnings(Warned { answer, warnings }).unwrap();
-        serde_json::to_string(&Reply::Ok(answer)).unwrap()
+    let line = |response: Done, warnings: Vec<String>| {
+        let response = Expected::default().with_warnings(Warned { response, warnings }).unwrap();
+        serde_json::to_string(&Reply::Ok(response)).unwrap()
     };
 
     for (outcome, done) in [
@@ -89,7 +89,7 @@ fn a_command_that_was_carried_out_is_answered_as_released_versions_answer_it() {
     }
 
     assert_eq!(
-        line(Done::left(), vec!["why".into()]),
+        line(Done::member_removed(), vec!["why".into()]),
         r#"{"ok":{"command_warnings":["why"],"done":"left"}}"#
     );
 }

@@ -64,7 +64,7 @@ fn part_obstacles(name: &str, instance: &Instance) -> Vec<String> {
         obstacles.push(format!("{name}: {detail}"));
     }
     let unwell = parts.iter().filter(|(_, report)| !report.state.is_well() || report.is_unsteady());
-    obstacles.extend(unwell.map(|(part, report)| format!("{name}/{part} {}", report.with_ends())));
+    obstacles.extend(unwell.map(|(part, report)| format!("{name}/{part} {}", report.text_with_exit_count())));
     obstacles
 }
 
@@ -97,9 +97,9 @@ pub(super) fn may_still_crash(state: &State, name: &ServiceName, instance: &Inst
 /// A warning for each part in trouble.
 pub(super) fn warnings(name: &str, app: Option<&AppLine>) -> Vec<Problem> {
     let parts = app.into_iter().flat_map(|app| &app.parts);
-    let troubled = parts.filter(|part| part.report.state.is_trouble() || part.report.is_unsteady());
+    let troubled = parts.filter(|part| part.report.state.is_problem() || part.report.is_unsteady());
     let warning = |part: &PartLine| {
-        let text = format!("{name}/{} {}", part.name, part.report.with_ends());
+        let text = format!("{name}/{} {}", part.name, part.report.text_with_exit_count());
         let problem = Problem::new(ProblemCode::PartUnwell, text)
             .about(ProblemSubject::Service { name: name.to_owned() });
         let logs = format!("`thermidor logs {name}/{}` may show why", part.name);

@@ -26,8 +26,7 @@ impl MissingVoters {
     }
 
     /// Returns the line that a command prints while it waits for these voters.
-    #[deprecated = "awaited=>waiting_text"]
-    pub fn awaited(&self) -> String {
+    pub fn waiting_text(&self) -> String {
         format!("Waiting for a majority: no answer from {} …", self.names)
     }
 

@@ -104,7 +104,7 @@ fn older_members(state: &State, leader: &LeaderView) -> Option<Problem> {
 
 /// Returns the problem that a newer generation of this home exists.
 fn outlived(state: &State) -> Option<Problem> {
-    let known = state.outlived.as_ref()?;
+    let known = state.newer_generation.as_ref()?;
     let since = match timestamp(known.since_ms) {
         Some(time) if known.since_ms > 0 => {
             format!(

@@ -27,12 +27,12 @@ impl SnapshotLine {
     /// Builds the line from a radiator's report.
     pub fn of(radiator: &str, view: SnapshotView) -> Self {
         // Version 0.2.0 copied the whole image before a repair, and stored that like a reflink.
-        let is_copy = view.way == SnapshotMethod::Reflink && view.kept_bytes > 0;
+        let is_copy = view.method == SnapshotMethod::Reflink && view.kept_bytes > 0;
         Self {
             radiator: radiator.into(),
             name: view.name.to_string(),
             taken_ms: view.taken_ms,
-            way: if is_copy { "copy".into() } else { view.way.to_string() },
+            way: if is_copy { "copy".into() } else { view.method.to_string() },
             epoch: view.epoch,
             kept_bytes: view.kept_bytes,
             mounted: view.mounted,

@@ -106,7 +106,9 @@ fn a_service_is_sick_while_its_port_is_blocked_where_the_floating_address_is() {
     let mut state = serving_home(3, 2);
     let mut salon = report(1, 0);
     let mut bureau = report(2, 0);
-    salon.blocked_ports.insert(mail(), BlockedPort { port: 25, why: "exim4 uses it".into(), blocked_ms: 0 });
+    salon
+        .blocked_ports
+        .insert(mail(), BlockedPort { port: 25, error: "exim4 uses it".into(), blocked_ms: 0 });
     let runs =
         serde_json::json!({ "epoch": 1, "running": true, "healthy": true, "ended_count": 0, "detail": "" });
     bureau.instances.insert(mail(), serde_json::from_value(runs).unwrap());
@@ -247,8 +249,8 @@ fn an_address_that_cannot_be_added_is_not_held_and_the_advice_is_accepted() {
     let declared = declare(&state, spec("10.99.0.50/24"));
     done(&mut state, declared);
     state.address.holder = Some(1);
-    let status = |address_trouble: Option<String>| {
-        let reports = [(1, Report { address_trouble, ..report(1, 0) })].into();
+    let status = |address_error: Option<String>| {
+        let reports = [(1, Report { address_error, ..report(1, 0) })].into();
         HomeStatus::of(&state, Some(&LeaderView { leader: 1, reports, ..LeaderView::default() }))
     };
     assert_eq!(status(None).address.unwrap().holder.as_deref(), Some("salon"));

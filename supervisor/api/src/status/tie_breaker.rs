@@ -40,15 +40,15 @@ impl TieBreakerStatus {
 fn unarmed_text(state: &State, place: &HomeName, reason: &Unarmed) -> String {
     match reason {
         Unarmed::NoPlace => {
-            state.why_no_backups(place).map_or_else(|| format!("{place} can't be used"), |(why, _)| why)
+            state.no_backups_reason(place).map_or_else(|| format!("{place} can't be used"), |(why, _)| why)
         }
         Unarmed::Upgrading => "an upgrade is being prepared".to_owned(),
         Unarmed::NotTwo => "it serves only while exactly two radiators are on".to_owned(),
         Unarmed::LacksData(node) => {
             format!("{} has no up-to-date copy of the principal service's data", state.name_of(*node))
         }
-        Unarmed::PlaceUnreachable { node, trouble } => {
-            format!("{} can't use {place}: {trouble}", state.name_of(*node))
+        Unarmed::PlaceUnreachable { node, error } => {
+            format!("{} can't use {place}: {error}", state.name_of(*node))
         }
         Unarmed::Arming => format!("the radiators are getting ready to use {place}"),
     }
@@ -74,7 +74,7 @@ pub(super) fn problem(state: &State, leader: &LeaderView) -> Option<Problem> {
     let hint = match reason {
         Unarmed::NotTwo | Unarmed::Upgrading => return None,
         Unarmed::NoPlace if !is_home_of_two(state, leader) => return None,
-        Unarmed::NoPlace => state.why_no_backups(place)?.1,
+        Unarmed::NoPlace => state.no_backups_reason(place)?.1,
         Unarmed::LacksData(node) => {
             let lacking = state.volumes.iter().filter(|(_, volume)| !volume.in_sync.contains(node));
             problem = problem.affecting(lacking.map(|(name, _)| name));

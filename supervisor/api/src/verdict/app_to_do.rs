@@ -17,7 +17,7 @@ pub(super) fn unaccepted_caveat(spec: &HomeSpec) -> Option<Problem> {
     };
     let hint = format!(
         "`thermidor apply` says how to change that; to keep it, add `accept: [ {} ]` to its entry with `thermidor edit`",
-        caveat.word()
+        caveat.as_str()
     );
     Some(Problem::new(ProblemCode::AppCaveat, format!("{name} {what}")).with_hint(hint))
 }

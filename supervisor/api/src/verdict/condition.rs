@@ -120,8 +120,7 @@ impl Condition {
     }
 
     /// Whether the condition ends by itself, or with the command that is under way.
-    #[deprecated = "is_passing=>is_transient"]
-    pub fn is_passing(self) -> bool {
+    pub fn is_transient(self) -> bool {
         matches!(self, Self::Unknown | Self::AwaitingImport | Self::Starting | Self::Stopping | Self::Paused)
     }
 }

@@ -1,6 +1,6 @@
 //! The to-dos for mail settings that an upgraded home has kept, although a new home would not get them.
 
-use thermidor_model::mail::dns_providers::{WITHDRAWN_ADVICE, withdrawal};
+use thermidor_model::mail::dns_providers::{WITHDRAWN_ADVICE, withdrawal_reason};
 use thermidor_model::mail::own_certificate::own_secret;
 use thermidor_model::{Problem, ProblemCode, State};
 
@@ -16,7 +16,7 @@ pub(super) fn inherited_certificate(state: &State) -> Option<Problem> {
 pub(super) fn withdrawn_provider(state: &State) -> Option<Problem> {
     let mut providers =
         state.mail_services().filter_map(|(_, it)| it.features.dns.as_ref()?.provider.as_ref());
-    let text = providers.find_map(|provider| withdrawal(&provider.name))?;
+    let text = providers.find_map(|provider| withdrawal_reason(&provider.name))?;
     Some(Problem::new(ProblemCode::DnsProviderWithdrawn, text).with_hint(WITHDRAWN_ADVICE))
 }
 

@@ -71,7 +71,7 @@ impl Verdict {
             Level::Down
         } else if open_causes > 0 {
             Level::Attention
-        } else if conditions.iter().any(|(_, it)| it.is_passing()) {
+        } else if conditions.iter().any(|(_, it)| it.is_transient()) {
             Level::Changing
         } else {
             Level::Good

@@ -118,7 +118,7 @@ fn a_service_that_does_not_come_up_becomes_a_problem() {
         (result.text, codes(&result.problems))
     };
 
-    let restarted = Serving { awaits_answer: true, unchanged_ms: 1_000, ..Serving::default() };
+    let restarted = Serving { awaits_response: true, unchanged_ms: 1_000, ..Serving::default() };
     assert_eq!(after(restarted), ("mail is starting.".into(), vec![]));
     let late = Serving { unchanged_ms: 2 * START_TIMEOUT_MS, ..restarted };
     assert_eq!(after(late).1, ["service-slow"]);
@@ -196,7 +196,7 @@ fn a_restore_that_is_stuck_needs_a_person() {
     state.restores.insert(mail(), restore);
     assert_eq!(verdict(&state, &view, NOW).problems, []);
 
-    state.restores.get_mut(&mail()).unwrap().trouble = "alpes is away".into();
+    state.restores.get_mut(&mail()).unwrap().error = "alpes is away".into();
     let result = verdict(&state, &view, NOW);
     assert!(
         result.needs_a_person() && result.problems[0].text == "the restore of mail is stuck: alpes is away"
@@ -404,7 +404,7 @@ fn without_a_floating_address_the_radiator_that_serves_clients_stays_on() {
 
 #[test]
 fn a_tie_breaker_that_stays_unarmed_in_a_home_of_two_needs_a_person() {
-    let away = Unarmed::PlaceUnreachable { node: 2, trouble: "no answer".into() };
+    let away = Unarmed::PlaceUnreachable { node: 2, error: "no answer".into() };
     let (mut state, mut view) = home_of_two(Some(TieStatus::Disarmed(away)));
     let result = verdict(&state, &view, NOW);
     let [problem] = &result.problems[..] else { panic!("{result:?}") };

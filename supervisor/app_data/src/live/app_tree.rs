@@ -1,10 +1,10 @@
 //! Shows an app's files as a [`FileTree`] over the connection to its radiator, so that databases can be recognised.
 
-use super::asking::{UnexpectedAnswer, entry_at, list_folder};
+use super::asking::{UnexpectedResponse, entry_at, list_folder};
 use super::container_paths::PartView;
 use crate::attributes::RawPath;
 use crate::entry_version::EntryVersion;
-use crate::live_orders::{ListedEntry, ListedKind, LiveAnswer, LiveOrder};
+use crate::live_orders::{ListedEntry, ListedKind, LiveOrder, LiveResponse};
 use crate::sender::Destination;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -31,8 +31,8 @@ impl AppTree<'_> {
     /// Whether `place` is a folder, with no link or file on the way to it.
     fn is_folder(&mut self, place: &Path) -> anyhow::Result<bool> {
         match LiveOrder::Versions(vec![RawPath::of(place)]).ask(self.connection, &[])? {
-            LiveAnswer::Versions(versions) => Ok(versions == [EntryVersion::Folder]),
-            _ => Err(UnexpectedAnswer.into()),
+            LiveResponse::Versions(versions) => Ok(versions == [EntryVersion::Folder]),
+            _ => Err(UnexpectedResponse.into()),
         }
     }
 
@@ -64,8 +64,8 @@ impl AppTree<'_> {
     fn first_bytes(&mut self, file: &Path) -> anyhow::Result<Vec<u8>> {
         let Some(place) = self.place(file) else { return Ok(Vec::new()) };
         match LiveOrder::Head(RawPath::of(place)).ask(self.connection, &[])? {
-            LiveAnswer::Head(bytes) => Ok(bytes),
-            _ => Err(UnexpectedAnswer.into()),
+            LiveResponse::Head(bytes) => Ok(bytes),
+            _ => Err(UnexpectedResponse.into()),
         }
     }
 }

@@ -1,23 +1,22 @@
 //! Sends a [`LiveOrder`] until it is answered.
 
 use crate::attributes::{FileTime, RawPath};
-use crate::live_orders::{ListedEntry, LiveAnswer, LiveOrder, WantedPiece};
-use crate::protocol::{CopyAnswer, CopyOrder};
+use crate::live_orders::{ListedEntry, LiveOrder, LiveResponse, WantedChunk};
+use crate::protocol::{CopyOrder, CopyResponse};
 use crate::sender::{CopyInterrupted, Destination};
 use thermidor_model::base64_bytes::SharedBytes;
 
 #[derive(Debug, thiserror::Error)]
 #[error("the radiator has answered another question: it may run another version than this command")]
-#[deprecated = "UnexpectedAnswer=>UnexpectedResponse"]
-pub struct UnexpectedAnswer;
+pub struct UnexpectedResponse;
 
 impl LiveOrder {
     /// Sends the order until there is a response, or the connection gives up.
-    pub fn ask(self, connection: &mut dyn Destination, bytes: &[u8]) -> anyhow::Result<LiveAnswer> {
+    pub fn ask(self, connection: &mut dyn Destination, bytes: &[u8]) -> anyhow::Result<LiveResponse> {
         loop {
             match connection.ask(CopyOrder::Live(self.clone()), bytes) {
-                Ok(CopyAnswer::Live(answer)) => return Ok(answer),
-                Ok(_) => return Err(UnexpectedAnswer.into()),
+                Ok(CopyResponse::Live(answer)) => return Ok(answer),
+                Ok(_) => return Err(UnexpectedResponse.into()),
                 Err(e) => connection.wait(&e.downcast::<CopyInterrupted>()?)?,
             }
         }
@@ -29,8 +28,8 @@ pub fn entry_at(
     path: &std::path::Path,
 ) -> anyhow::Result<Option<ListedEntry>> {
     match LiveOrder::Entry(RawPath::of(path)).ask(connection, &[])? {
-        LiveAnswer::Entry(entry) => Ok(entry),
-        _ => Err(UnexpectedAnswer.into()),
+        LiveResponse::Entry(entry) => Ok(entry),
+        _ => Err(UnexpectedResponse.into()),
     }
 }
 
@@ -41,27 +40,26 @@ pub fn list_folder(
     from: u64,
 ) -> anyhow::Result<(Vec<ListedEntry>, Option<u64>)> {
     match (LiveOrder::List { path: RawPath::of(folder), from }).ask(connection, &[])? {
-        LiveAnswer::Listed { entries, next } => Ok((entries, next)),
-        _ => Err(UnexpectedAnswer.into()),
+        LiveResponse::Listed { entries, next } => Ok((entries, next)),
+        _ => Err(UnexpectedResponse.into()),
     }
 }
 
-/// Returns the volume's free bytes and the time at which it was filled. See [`LiveAnswer::Facts`].
+/// Returns the volume's free bytes and the time at which it was filled. See [`LiveResponse::Facts`].
 pub fn volume_facts(connection: &mut dyn Destination) -> anyhow::Result<(u64, Option<FileTime>)> {
     match LiveOrder::Facts.ask(connection, &[])? {
-        LiveAnswer::Facts { free_bytes, filled } => Ok((free_bytes, filled)),
-        _ => Err(UnexpectedAnswer.into()),
+        LiveResponse::Facts { free_bytes, filled } => Ok((free_bytes, filled)),
+        _ => Err(UnexpectedResponse.into()),
     }
 }
 
-#[deprecated = "read_pieces=>read_chunks"]
-pub fn read_pieces(
+pub fn read_chunks(
     connection: &mut dyn Destination,
-    wanted: Vec<WantedPiece>,
+    wanted: Vec<WantedChunk>,
 ) -> anyhow::Result<Vec<Option<SharedBytes>>> {
     let count = wanted.len();
     match LiveOrder::Read(wanted).ask(connection, &[])? {
-        LiveAnswer::Pieces(pieces) if pieces.len() == count => Ok(pieces),
-        _ => Err(UnexpectedAnswer.into()),
+        LiveResponse::Pieces(pieces) if pieces.len() == count => Ok(pieces),
+        _ => Err(UnexpectedResponse.into()),
     }
 }

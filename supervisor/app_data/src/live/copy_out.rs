@@ -2,13 +2,13 @@
 //! none is created that leads out of the copy.
 
 use super::app_tree::AppTree;
-use super::asking::{entry_at, list_folder, read_pieces};
+use super::asking::{entry_at, list_folder, read_chunks};
 use super::container_paths::{PartView, joined, rooted};
 use super::copy_in::{CopyEnds, CopyTally};
 use super::database_copy::{CopyEnd, DatabaseCopies, DatabaseCopy, DatabaseRefusal, put_in_place};
 use super::writers::open_for_writing;
 use crate::attributes::{FileAttributes, RawPath};
-use crate::live_orders::{BYTES_MAX, ENTRIES_MAX, ListedEntry, ListedKind, WantedPiece};
+use crate::live_orders::{BYTES_MAX, ENTRIES_MAX, ListedEntry, ListedKind, WantedChunk};
 use crate::sender::Destination;
 use crate::volume_files::{make_folder, parent_of, write_sparsely};
 use anyhow::{Context as _, bail, ensure};
@@ -162,16 +162,16 @@ pub(super) fn read_file(
 ) -> anyhow::Result<bool> {
     let Some(whole) = whole_file(place, entry) else { return Ok(false) };
     for offset in (0..whole.length).step_by(BYTES_MAX as usize) {
-        let chunk = WantedPiece { offset, length: BYTES_MAX.min(whole.length - offset), ..whole.clone() };
-        let Some(bytes) = read_pieces(connection, vec![chunk])?.pop().flatten() else { return Ok(false) };
+        let chunk = WantedChunk { offset, length: BYTES_MAX.min(whole.length - offset), ..whole.clone() };
+        let Some(bytes) = read_chunks(connection, vec![chunk])?.pop().flatten() else { return Ok(false) };
         write_sparsely(into, offset, &bytes)?;
     }
     Ok(true)
 }
 
-fn whole_file(place: &Path, entry: &ListedEntry) -> Option<WantedPiece> {
+fn whole_file(place: &Path, entry: &ListedEntry) -> Option<WantedChunk> {
     let ListedKind::File { size, inode } = entry.kind else { return None };
-    Some(WantedPiece {
+    Some(WantedChunk {
         path: RawPath::of(place),
         inode,
         modified: entry.attributes.modified,
@@ -199,7 +199,7 @@ struct Download<'a> {
     /// The databases whose files are left out, because they are copied separately.
     databases: &'a DatabaseCopies,
     /// Files that will be read together.
-    small: Vec<((PathBuf, FileAttributes), WantedPiece)>,
+    small: Vec<((PathBuf, FileAttributes), WantedChunk)>,
     small_bytes: u64,
     tally: CopyTally,
 }
@@ -297,7 +297,7 @@ impl<'a> Download<'a> {
     fn flush(&mut self) -> anyhow::Result<()> {
         let (files, wanted): (Vec<_>, Vec<_>) = take(&mut self.small).into_iter().unzip();
         self.small_bytes = 0;
-        for ((path, attributes), bytes) in files.into_iter().zip(read_pieces(self.connection, wanted)?) {
+        for ((path, attributes), bytes) in files.into_iter().zip(read_chunks(self.connection, wanted)?) {
             match bytes {
                 Some(bytes) => {
                     self.write(&path, &attributes, |_, file| {
@@ -358,7 +358,7 @@ impl<'a> Download<'a> {
     fn make_link(&mut self, path: &Path, target: &Path, attributes: &FileAttributes) -> anyhow::Result<()> {
         let local = self.local(path)?;
         let (folder, name) = parent_of(&self.root, &local)?;
-        if folder.about(name)?.is_some() {
+        if folder.metadata(name)?.is_some() {
             fs::remove_file(folder.entry(name))?;
         }
         std::os::unix::fs::symlink(target, folder.entry(name))?;

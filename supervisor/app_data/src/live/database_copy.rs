@@ -354,7 +354,7 @@ fn split(path: &Path) -> (&Path, &OsStr) {
 
 /// Whether [`put_in_place`] has cleared the way, so that what is there now is its own work.
 pub(super) fn has_begun(hidden: &OpenFolder) -> io::Result<bool> {
-    Ok(hidden.about(CLEARED)?.is_some())
+    Ok(hidden.metadata(CLEARED)?.is_some())
 }
 
 /// Moves the `replaced` paths below `root` into the `hidden` folder, and then its entries 0, 1, … to their `places`. At
@@ -369,7 +369,7 @@ pub(super) fn put_in_place(
         for (number, path) in replaced.iter().enumerate() {
             let (above, name) = split(path);
             let Some(folder) = root.folder(above)? else { continue };
-            if folder.about(name)?.is_some() {
+            if folder.metadata(name)?.is_some() {
                 std::fs::rename(folder.entry(name), hidden.entry(format!("former-{number}")))?;
                 folder.as_file().sync_all()?;
             }
@@ -379,7 +379,7 @@ pub(super) fn put_in_place(
     }
 
     for (number, path) in places.iter().enumerate() {
-        if hidden.about(number.to_string())?.is_some() {
+        if hidden.metadata(number.to_string())?.is_some() {
             let (folder, name) = parent_of(root, path)?;
             std::fs::rename(hidden.entry(number.to_string()), folder.entry(name))?;
             folder.as_file().sync_all()?;

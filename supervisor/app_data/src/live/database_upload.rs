@@ -1,13 +1,13 @@
 //! Both ends of a database's way into a volume.
 
-use super::asking::UnexpectedAnswer;
+use super::asking::UnexpectedResponse;
 use super::container_paths::{PartView, joined};
 use super::copy_in::CopyTally;
 use super::database_copy::{DatabaseCopy, DatabaseRefusal, has_begun, put_in_place};
 use super::upload::{Upload, UploadOutcome};
 use super::volume_end::folder_like_parent;
 use crate::attributes::RawPath;
-use crate::live_orders::{DatabasePlacement, LiveAnswer, LiveOrder, PlacingTerms};
+use crate::live_orders::{DatabasePlacement, LiveOrder, LiveResponse, PlacingTerms};
 use crate::sender::Destination;
 use crate::source::{OpenSource, SourceEntry, WalkStep};
 use anyhow::bail;
@@ -28,9 +28,9 @@ impl DatabaseCopy {
             return Ok(());
         }
         match LiveOrder::IsStopped.ask(connection, &[])? {
-            LiveAnswer::IsStopped(true) => Ok(()),
-            LiveAnswer::IsStopped(false) => bail!(self.app_runs()),
-            _ => bail!(UnexpectedAnswer),
+            LiveResponse::IsStopped(true) => Ok(()),
+            LiveResponse::IsStopped(false) => bail!(self.app_runs()),
+            _ => bail!(UnexpectedResponse),
         }
     }
 
@@ -141,13 +141,13 @@ pub(super) fn place_database(
 fn metadata_at(root: &OpenFolder, path: &Path) -> io::Result<Option<std::fs::Metadata>> {
     match root.hold(path) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
-        held => Ok(Some(held?.about)),
+        held => Ok(Some(held?.metadata)),
     }
 }
 
 /// Changes the owner of an entry and of everything in it.
 fn chown_recursively(folder: &OpenFolder, name: &OsStr, (user, group): (u32, u32)) -> io::Result<()> {
-    if folder.about(name)?.is_none() {
+    if folder.metadata(name)?.is_none() {
         return Ok(());
     }
     std::os::unix::fs::lchown(folder.entry(name), Some(user), Some(group))?;

@@ -2,7 +2,7 @@
 //! sent, so three versions are compared: that one, this machine's and the app's. Record and plan are files with a line
 //! for each entry, in the order of the walk, so neither is ever in memory.
 
-use super::asking::{UnexpectedAnswer, entry_at, volume_facts};
+use super::asking::{UnexpectedResponse, entry_at, volume_facts};
 use super::copy_out::read_file;
 use super::edited_databases::{EditedDatabase, EditedDatabases};
 use super::followed::{FolderBeginning, FollowedFolder};
@@ -12,7 +12,7 @@ use crate::archive::FileArchive;
 use crate::attributes::{FileAttributes, FileTime, RawPath};
 use crate::delivery::hash_of;
 use crate::entry_version::{EntryVersion, modified};
-use crate::live_orders::{ENTRIES_MAX, LiveAnswer, LiveOrder, PlacingTerms};
+use crate::live_orders::{ENTRIES_MAX, LiveOrder, LiveResponse, PlacingTerms};
 use crate::sender::Destination;
 use crate::some_paths::SomePaths;
 use crate::source::{DataSource, OpenSource, SourceEntry, WalkStep};
@@ -107,8 +107,8 @@ fn write_line(to: &mut impl Write, value: &impl Serialize) -> anyhow::Result<()>
 
 fn version_here(open: &OpenSource<'_>, entry: &SourceEntry) -> anyhow::Result<EntryVersion> {
     Ok(match open.hold(entry)? {
-        Some(held) if held.about.is_dir() => EntryVersion::Folder,
-        Some(held) if held.about.is_file() => {
+        Some(held) if held.metadata.is_dir() => EntryVersion::Folder,
+        Some(held) if held.metadata.is_file() => {
             EntryVersion::of_file(&held).with_context(|| open.unreadable(entry))?
         }
         _ => open.link_target(entry)?.map(RawPath::of).map_or(EntryVersion::Absent, EntryVersion::Link),
@@ -231,7 +231,7 @@ impl FolderEdits {
         let hash = hash_of(&file.body)?;
         let mode_now = file.attributes.mode;
         let order = LiveOrder::Conflict { path: path.clone(), source: hash.clone() };
-        let LiveAnswer::Conflict(conflict) = order.ask(connection, &[])? else { bail!(UnexpectedAnswer) };
+        let LiveResponse::Conflict(conflict) = order.ask(connection, &[])? else { bail!(UnexpectedResponse) };
         let Some((in_app, mode)) = conflict else { return Ok(()) };
 
         self.summary.conflicts.add(&self.folder.shown(at));
@@ -278,8 +278,8 @@ impl FolderEdits {
             Vec::new().into_iter()
         } else {
             match LiveOrder::Versions(paths).ask(connection, &[])? {
-                LiveAnswer::Versions(all) => all.into_iter(),
-                _ => bail!(UnexpectedAnswer),
+                LiveResponse::Versions(all) => all.into_iter(),
+                _ => bail!(UnexpectedResponse),
             }
         };
 
@@ -289,7 +289,7 @@ impl FolderEdits {
         for (mut sent, here) in batch.drain(..) {
             let edit = match here {
                 Some(here) => {
-                    self.decide(connection, &open, &mut sent, here, in_app.next().ok_or(UnexpectedAnswer)?)?
+                    self.decide(connection, &open, &mut sent, here, in_app.next().ok_or(UnexpectedResponse)?)?
                 }
                 None => None,
             };

@@ -1,17 +1,17 @@
 //! Sends entries to a volume in batches. The app sees a file only when it is whole and durable.
 
-use super::asking::UnexpectedAnswer;
+use super::asking::UnexpectedResponse;
 use super::volume_end::uploads;
 use crate::attributes::{FileAttributes, RawPath};
 use crate::entry_version::EntryVersion;
 use crate::live_orders::{
-    BYTES_MAX, DatabasePlacement, ENTRIES_MAX, LiveAnswer, LiveOrder, PlacedBody, Placement, PlacingTerms,
-    StagedPiece,
+    BYTES_MAX, DatabasePlacement, ENTRIES_MAX, LiveOrder, LiveResponse, PlacedBody, Placement, PlacingTerms,
+    StagedChunk,
 };
-use crate::protocol::{CopyOrder, PIECE_MAX};
+use crate::protocol::{CHUNK_MAX, CopyOrder};
 use crate::sender::Destination;
 use crate::source::{OpenSource, SourceEntry, is_unchanged};
-use crate::volume_files::{open_file, read_piece};
+use crate::volume_files::{open_file, read_chunk};
 use anyhow::{Context as _, bail};
 use std::hash::{BuildHasher, RandomState};
 use std::mem::take;
@@ -45,7 +45,7 @@ pub struct Upload<'a> {
     step: u64,
     files: u64,
     sent_bytes: u64,
-    pieces: Vec<StagedPiece>,
+    pieces: Vec<StagedChunk>,
     bytes: Vec<u8>,
     complete: Vec<(SourceEntry, Placement)>,
     complete_weight: usize,
@@ -126,15 +126,15 @@ impl<'a> Upload<'a> {
         let size = entry.about.len();
 
         self.files += 1;
-        for offset in (0..size.max(1)).step_by(PIECE_MAX as usize) {
-            let bytes = read_piece(&file, offset, PIECE_MAX.min(size - offset)).with_context(unreadable)?;
+        for offset in (0..size.max(1)).step_by(CHUNK_MAX as usize) {
+            let bytes = read_chunk(&file, offset, CHUNK_MAX.min(size - offset)).with_context(unreadable)?;
             if !is_unchanged(&file, entry).with_context(unreadable)? {
                 return Ok(None);
             }
             if (self.bytes.len() + bytes.len()) as u64 > BYTES_MAX {
                 self.flush()?;
             }
-            self.pieces.push(StagedPiece { number: self.files, offset, length: bytes.len() as u64 });
+            self.pieces.push(StagedChunk { number: self.files, offset, length: bytes.len() as u64 });
             self.bytes.extend_from_slice(&bytes);
         }
         Ok(Some(PlacedBody::Staged(self.files)))
@@ -150,8 +150,8 @@ impl<'a> Upload<'a> {
         match (LiveOrder::PlaceDatabase { upload: self.id, step: self.step, placement })
             .ask(self.connection, &[])?
         {
-            LiveAnswer::Placed(placed) => Ok(placed == [true]),
-            _ => bail!(UnexpectedAnswer),
+            LiveResponse::Placed(placed) => Ok(placed == [true]),
+            _ => bail!(UnexpectedResponse),
         }
     }
 
@@ -177,8 +177,8 @@ impl<'a> Upload<'a> {
         self.complete_weight = 0;
         let (sources, entries): (Vec<_>, Vec<_>) = take(&mut self.complete).into_iter().unzip();
         let placed = match (LiveOrder::Place { upload, step, entries }).ask(self.connection, &[])? {
-            LiveAnswer::Placed(placed) if placed.len() == sources.len() => placed,
-            _ => bail!(UnexpectedAnswer),
+            LiveResponse::Placed(placed) if placed.len() == sources.len() => placed,
+            _ => bail!(UnexpectedResponse),
         };
         sources.iter().zip(placed).try_for_each(|(entry, is_placed)| {
             (self.listener)(entry, if is_placed { UploadOutcome::Placed } else { UploadOutcome::InTheWay })

@@ -4,10 +4,10 @@ use super::database_upload::place_database;
 use crate::attributes::{FileAttributes, FileTime, RawPath};
 use crate::entry_version::{EntryVersion, link_target, modified};
 use crate::live_orders::{
-    BYTES_MAX, ENTRIES_MAX, ListedEntry, ListedKind, LiveAnswer, LiveOrder, PlacedBody, Placement,
-    StagedPiece, WantedPiece,
+    BYTES_MAX, ENTRIES_MAX, ListedEntry, ListedKind, LiveOrder, LiveResponse, PlacedBody, Placement,
+    StagedChunk, WantedChunk,
 };
-use crate::volume_files::{create_new_file, make_folder, open_file, read_piece, sync_volume, write_sparsely};
+use crate::volume_files::{create_new_file, make_folder, open_file, read_chunk, sync_volume, write_sparsely};
 use crate::{delivery, placing};
 use anyhow::{Context as _, bail, ensure};
 use rustix::fs::{RawDir, RenameFlags, SeekFrom};
@@ -42,46 +42,45 @@ const READ_AHEAD_FILES: usize = 64;
 const UNFLUSHED_MAX: u64 = 32 << 20;
 
 /// Carries out an order. `is_stopped` says that nothing of the app runs, or will start by itself.
-#[deprecated = "answer=>handle_order"]
-pub fn answer(
+pub fn handle_order(
     mut root: &OpenFolder,
     order: LiveOrder,
     bytes: &[u8],
     is_stopped: bool,
-) -> anyhow::Result<LiveAnswer> {
+) -> anyhow::Result<LiveResponse> {
     Ok(match order {
         LiveOrder::ImageVolumes => bail!("only the container engine knows the volumes of images"),
         LiveOrder::Facts => {
             discard_abandoned(root)?;
             let space = rustix::fs::fstatvfs(root.as_file())?;
-            LiveAnswer::Facts { free_bytes: space.f_bavail * space.f_frsize, filled: filled(root)? }
+            LiveResponse::Facts { free_bytes: space.f_bavail * space.f_frsize, filled: filled(root)? }
         }
         LiveOrder::Versions(paths) => {
             let all = paths.iter().map(|path| EntryVersion::at(root, path.as_path()));
-            LiveAnswer::Versions(all.collect::<io::Result<_>>()?)
+            LiveResponse::Versions(all.collect::<io::Result<_>>()?)
         }
         LiveOrder::Conflict { path, source } => {
-            LiveAnswer::Conflict(delivery::conflict(root, path.as_path(), &source)?)
+            LiveResponse::Conflict(delivery::conflict(root, path.as_path(), &source)?)
         }
         LiveOrder::Resolve { path, source } => {
             delivery::resolve_conflict(root, path.as_path(), source)?;
-            LiveAnswer::Done
+            LiveResponse::Done
         }
-        LiveOrder::Entry(path) => LiveAnswer::Entry(entry(root, path.as_path())?),
+        LiveOrder::Entry(path) => LiveResponse::Entry(entry(root, path.as_path())?),
         LiveOrder::List { path, from } => list(&root.existing_folder(path.as_path())?, from)?,
         LiveOrder::Read(pieces) => {
             let total = pieces.iter().fold(0, |sum, piece| piece.length.saturating_add(sum));
             ensure!(total <= BYTES_MAX, "{total} bytes are too many for one answer");
-            LiveAnswer::Pieces(read_all(root, &pieces)?)
+            LiveResponse::Pieces(read_all(root, &pieces)?)
         }
-        LiveOrder::Head(path) => LiveAnswer::Head(root.head(path.as_path())?),
-        LiveOrder::IsStopped => LiveAnswer::IsStopped(is_stopped),
+        LiveOrder::Head(path) => LiveResponse::Head(root.head(path.as_path())?),
+        LiveOrder::IsStopped => LiveResponse::IsStopped(is_stopped),
         LiveOrder::Stage { upload, step, pieces } => {
             let staging = staging(root, upload, step.saturating_sub(1))?;
             stage(&staging, &pieces, bytes)?;
             open_or_create(&staging, STEP)?.set_len(step)?;
             sync_volume(root)?;
-            LiveAnswer::Done
+            LiveResponse::Done
         }
         LiveOrder::Place { upload, step, entries } => {
             let staging = staging(root, upload, step)?;
@@ -91,18 +90,18 @@ pub fn answer(
             });
             let placed = placed.collect::<anyhow::Result<_>>()?;
             sync_volume(root)?;
-            LiveAnswer::Placed(placed)
+            LiveResponse::Placed(placed)
         }
         LiveOrder::PlaceDatabase { upload, step, placement } => {
             let is_placed = place_database(root, &staging(root, upload, step)?, &placement, is_stopped)?;
             sync_volume(root)?;
-            LiveAnswer::Placed(vec![is_placed])
+            LiveResponse::Placed(vec![is_placed])
         }
         LiveOrder::Discard { upload } => {
             if let Some(all) = root.folder(uploads())? {
                 remove(&all.entry(upload.to_string()))?;
             }
-            LiveAnswer::Done
+            LiveResponse::Done
         }
     })
 }
@@ -115,7 +114,7 @@ fn discard_abandoned(root: &OpenFolder) -> io::Result<()> {
     let Some(all) = root.folder(uploads())? else { return Ok(()) };
     for name in all.names()? {
         let last = all.hold(Path::new(&name).join(STEP)).or_else(|_| all.hold(&name))?;
-        if last.about.modified()?.elapsed().is_ok_and(|idle| idle > UPLOAD_IDLE_TIMEOUT) {
+        if last.metadata.modified()?.elapsed().is_ok_and(|idle| idle > UPLOAD_IDLE_TIMEOUT) {
             remove(&all.entry(name))?;
         }
     }
@@ -124,7 +123,7 @@ fn discard_abandoned(root: &OpenFolder) -> io::Result<()> {
 
 fn filled(root: &OpenFolder) -> io::Result<Option<FileTime>> {
     let Some(records) = root.folder(APP_RECORDS)? else { return Ok(None) };
-    if let Some(about) = records.about(placing::RECORD)? {
+    if let Some(about) = records.metadata(placing::RECORD)? {
         return Ok(Some(modified(&about)));
     }
 
@@ -142,7 +141,7 @@ fn entry(folder: &OpenFolder, path: &Path) -> io::Result<Option<ListedEntry>> {
                 "the path leads through a link, which is not followed: give the real path",
             ));
         }
-        held => held?.about,
+        held => held?.metadata,
     };
 
     let kind = match about.file_type() {
@@ -156,7 +155,7 @@ fn entry(folder: &OpenFolder, path: &Path) -> io::Result<Option<ListedEntry>> {
 }
 
 /// Lists a folder from the file system's own position, so that a large folder is read only once.
-fn list(folder: &OpenFolder, from: u64) -> io::Result<LiveAnswer> {
+fn list(folder: &OpenFolder, from: u64) -> io::Result<LiveResponse> {
     rustix::fs::seek(folder.as_file(), SeekFrom::Start(from))?;
     let mut buffer = [MaybeUninit::uninit(); 8192];
     let mut names = RawDir::new(folder.as_file(), &mut buffer);
@@ -168,13 +167,13 @@ fn list(folder: &OpenFolder, from: u64) -> io::Result<LiveAnswer> {
             entries.extend(entry(folder, Path::new(OsStr::from_bytes(name)))?);
         }
         if entries.len() == ENTRIES_MAX {
-            return Ok(LiveAnswer::Listed { entries, next: Some(dir_entry.next_entry_cookie()) });
+            return Ok(LiveResponse::Listed { entries, next: Some(dir_entry.next_entry_cookie()) });
         }
     }
-    Ok(LiveAnswer::Listed { entries, next: None })
+    Ok(LiveResponse::Listed { entries, next: None })
 }
 
-fn read_all(root: &OpenFolder, pieces: &[WantedPiece]) -> io::Result<Vec<Option<SharedBytes>>> {
+fn read_all(root: &OpenFolder, pieces: &[WantedChunk]) -> io::Result<Vec<Option<SharedBytes>>> {
     let mut all = Vec::new();
     for batch in pieces.chunks(READ_AHEAD_FILES) {
         let files: Vec<_> = batch.iter().map(|piece| open_ahead(root, piece)).collect::<io::Result<_>>()?;
@@ -186,12 +185,12 @@ fn read_all(root: &OpenFolder, pieces: &[WantedPiece]) -> io::Result<Vec<Option<
 }
 
 /// Opens a piece's file unless it was replaced, and lets the kernel begin to read.
-fn open_ahead(root: &OpenFolder, piece: &WantedPiece) -> io::Result<Option<File>> {
+fn open_ahead(root: &OpenFolder, piece: &WantedChunk) -> io::Result<Option<File>> {
     let held = match root.hold(piece.path.as_path()) {
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
         held => held?,
     };
-    if !held.about.is_file() || held.about.ino() != piece.inode {
+    if !held.metadata.is_file() || held.metadata.ino() != piece.inode {
         return Ok(None);
     }
 
@@ -200,8 +199,8 @@ fn open_ahead(root: &OpenFolder, piece: &WantedPiece) -> io::Result<Option<File>
     Ok(Some(file))
 }
 
-fn read(file: &File, piece: &WantedPiece) -> io::Result<Option<SharedBytes>> {
-    let bytes = read_piece(file, piece.offset, piece.length)?;
+fn read(file: &File, piece: &WantedChunk) -> io::Result<Option<SharedBytes>> {
+    let bytes = read_chunk(file, piece.offset, piece.length)?;
     let is_whole = bytes.len() as u64 == piece.length && modified(&file.metadata()?) == piece.modified;
     Ok(is_whole.then(|| bytes.into()))
 }
@@ -210,7 +209,7 @@ fn read(file: &File, piece: &WantedPiece) -> io::Result<Option<SharedBytes>> {
 fn staging(root: &OpenFolder, upload: u64, step: u64) -> anyhow::Result<OpenFolder> {
     let folder = make_folder(root, &uploads().join(upload.to_string()))?;
     rustix::fs::fchmod(folder.as_file(), rustix::fs::Mode::RWXU).map_err(io::Error::from)?;
-    let reached = folder.about(STEP)?.map_or(0, |about| about.len());
+    let reached = folder.metadata(STEP)?.map_or(0, |about| about.len());
     ensure!(reached >= step, "the volume no longer has the beginning of this copy: run the command again");
     Ok(folder)
 }
@@ -222,7 +221,7 @@ fn open_or_create(staging: &OpenFolder, name: &str) -> io::Result<File> {
     }
 }
 
-fn stage(staging: &OpenFolder, pieces: &[StagedPiece], mut bytes: &[u8]) -> anyhow::Result<()> {
+fn stage(staging: &OpenFolder, pieces: &[StagedChunk], mut bytes: &[u8]) -> anyhow::Result<()> {
     for piece in pieces {
         let now = bytes.split_off(..usize::try_from(piece.length)?).context("the request lacks bytes")?;
         write_sparsely(&open_or_create(staging, &piece.number.to_string())?, piece.offset, now)?;
@@ -238,7 +237,7 @@ pub(super) fn folder_like_parent(root: &OpenFolder, path: &Path) -> anyhow::Resu
 
     let (above, name) = path.parent().zip(path.file_name()).context("it has no name")?;
     let above = folder_like_parent(root, above)?;
-    ensure!(above.about(name)?.is_none(), "{name:?} is a file or a link there, not a folder");
+    ensure!(above.metadata(name)?.is_none(), "{name:?} is a file or a link there, not a folder");
     let folder = make_folder(&above, Path::new(name))?;
     let like = FileAttributes::plain(&above.as_file().metadata()?);
     like.give_to(&folder.hold("")?, like.modified)?;
@@ -291,7 +290,7 @@ fn place(root: &OpenFolder, staging: &OpenFolder, placement: &Placement) -> anyh
 
     let (above, name) = path.parent().zip(path.file_name()).context("it has no name")?;
     let folder = folder_like_parent(root, above)?;
-    let present = folder.about(name)?;
+    let present = folder.metadata(name)?;
     if let Some(present) = &present {
         ensure!(!present.is_dir(), "the app has a folder there");
         ensure!(!matches!(placement.body, PlacedBody::Folder), "the app has a file or a link there");
@@ -306,7 +305,7 @@ fn place(root: &OpenFolder, staging: &OpenFolder, placement: &Placement) -> anyh
     // A part that mounts this very file would not see a renamed one, so it is overwritten in place.
     if placement.terms.is_mounted && present.is_some() {
         let held = folder.hold(name)?;
-        ensure!(held.about.is_file(), "it is not a file there");
+        ensure!(held.metadata.is_file(), "it is not a file there");
         let mut file = File::options().write(true).open(held.path())?;
         let length = copy_with_flushes(&staging.file(&staged, false)?, &mut file)?;
         file.set_len(length)?;
@@ -361,6 +360,6 @@ mod tests {
         let mut to = tempfile::tempfile().unwrap();
         from.write_all_at(b"across", UNFLUSHED_MAX - 3).unwrap();
         assert_eq!(copy_with_flushes(&from, &mut to).unwrap(), UNFLUSHED_MAX + 3);
-        assert_eq!(read_piece(&to, UNFLUSHED_MAX - 3, 100).unwrap(), b"across");
+        assert_eq!(read_chunk(&to, UNFLUSHED_MAX - 3, 100).unwrap(), b"across");
     }
 }

@@ -2,7 +2,7 @@
 
 use super::fixture::{DATA, TwoEnds, described, put, text};
 use crate::placing::{CopyRecord, RECORD};
-use crate::protocol::{CopyOrder, PIECE_MAX};
+use crate::protocol::{CHUNK_MAX, CopyOrder};
 use crate::sender::send;
 use crate::volume_files::write_record;
 use rustix::fs::{CWD, FileType, Mode, XattrFlags};
@@ -13,7 +13,7 @@ use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, symlink};
 use std::path::PathBuf;
 use thermidor_model::spec::Arrival;
 
-const CHUNK: usize = PIECE_MAX as usize;
+const CHUNK: usize = CHUNK_MAX as usize;
 
 /// Fills `data` with one entry of each kind.
 fn filled(ends: &TwoEnds) -> PathBuf {
@@ -97,7 +97,7 @@ fn bytes_that_were_not_durable_are_not_believed() {
     send(&sources, i64::MAX, &mut line).unwrap_err();
 
     let staged = ends.volume.join(".thermidor/incoming").join(DATA).join("db/large");
-    File::options().write(true).open(staged).unwrap().write_all_at(&[0; 100], PIECE_MAX).unwrap();
+    File::options().write(true).open(staged).unwrap().write_all_at(&[0; 100], CHUNK_MAX).unwrap();
 
     let mut line = ends.line(&[DATA]);
     ends.copy().at_rest(&mut line).unwrap();
@@ -116,8 +116,8 @@ fn a_later_pass_sends_only_the_difference_and_deletes_what_is_gone() {
     assert_eq!(line.written_bytes, 0);
 
     let large = File::options().write(true).open(data.join("db/large")).unwrap();
-    large.write_all_at(b"changed", 3 * PIECE_MAX).unwrap();
-    large.set_len(8 * PIECE_MAX).unwrap();
+    large.write_all_at(b"changed", 3 * CHUNK_MAX).unwrap();
+    large.set_len(8 * CHUNK_MAX).unwrap();
     for gone in ["b", "c", "pipe", "db/also-a"] {
         fs::remove_file(data.join(gone)).unwrap();
     }

@@ -2,10 +2,10 @@
 
 use crate::copy::DataCopy;
 use crate::live::volume_end;
-use crate::protocol::{CopyAnswer, CopyOrder, CopyRequest};
+use crate::protocol::{CopyOrder, CopyRequest, CopyResponse};
 use crate::sender::{CopyInterrupted, Destination};
 use crate::source::DataSource;
-use crate::staging::{AwaitedContents, answer};
+use crate::staging::{AwaitedContents, handle_order};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -79,7 +79,7 @@ pub struct TestLine {
 }
 
 impl Destination for TestLine {
-    fn ask(&mut self, order: CopyOrder, bytes: &[u8]) -> anyhow::Result<CopyAnswer> {
+    fn ask(&mut self, order: CopyOrder, bytes: &[u8]) -> anyhow::Result<CopyResponse> {
         (self.before)(&order);
         let arrives = self.breaks.filter(|(number, _)| *number == self.asked).map(|(_, arrives)| arrives);
         self.asked += 1;
@@ -92,10 +92,13 @@ impl Destination for TestLine {
         let (request, from) = CopyRequest::decode(&message)?;
         self.written_bytes += bytes.len();
         let response = match request.order {
-            CopyOrder::Live(order) => {
-                CopyAnswer::Live(volume_end::answer(&self.root, order, &message[from..], self.is_stopped)?)
-            }
-            order => answer(&self.root, &self.app, order, &message[from..])?,
+            CopyOrder::Live(order) => CopyResponse::Live(volume_end::handle_order(
+                &self.root,
+                order,
+                &message[from..],
+                self.is_stopped,
+            )?),
+            order => handle_order(&self.root, &self.app, order, &message[from..])?,
         };
         if arrives.is_some() { Err(broken()) } else { Ok(response) }
     }

@@ -88,8 +88,7 @@ impl BackupProgress {
 }
 
 /// Handles a request of another member.
-#[deprecated = "answer=>handle_request"]
-pub fn answer(queue: &BackupQueue, request: BackupRequest) -> Result<BackupProgress, ChangePending> {
+pub fn handle_request(queue: &BackupQueue, request: BackupRequest) -> Result<BackupProgress, ChangePending> {
     let mut inner = queue.lock();
     if let Some((pair, task)) = request.into_task() {
         let is_change = |task| matches!(task, Task::Forget(_) | Task::Repair);
@@ -299,7 +298,7 @@ fn add_progress(list: &mut BackupList, progress: BackupProgress) {
 }
 
 pub(super) fn ensure_lends(state: &State, friend: &HomeName) -> Result<(), CommandError> {
-    match state.why_no_backups(friend) {
+    match state.no_backups_reason(friend) {
         Some((reason, hint)) if !state.is_spread(friend) => Err(CommandError::advised(reason, ": ", hint)),
         _ => Ok(()),
     }
@@ -407,8 +406,8 @@ mod tests {
             let friend = HomeName::new("alpes")?;
             let now_ms = unix_ms();
             let ended = vec![(subject.clone(), friend.clone(), (now_ms, None))];
-            let record = Box::new(BackupRecord { drilled: Some(now_ms), ..BackupRecord::default() });
-            home.apply(Command::NoteBackup { subject, friend, was: Box::default(), record }).await;
+            let record = Box::new(BackupRecord { last_tested: Some(now_ms), ..BackupRecord::default() });
+            home.apply(Command::RecordBackup { subject, friend, was: Box::default(), record }).await;
             anyhow::Ok(BackupProgress { now_ms, ended, ..BackupProgress::default() })
         };
 

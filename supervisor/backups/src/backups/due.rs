@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use thermidor_backup::job::{Forget, is_unfinished};
 use thermidor_backup::schedule::{
-    ActiveTask, Admitted, BackupSchedule, Decision, JobKey, Task, Waiting, admit, decide, jitter_max,
+    ActiveTask, AdmittedTask, BackupSchedule, Decision, JobKey, Task, WaitingTask, admit, decide, jitter_max,
 };
 use thermidor_model::NodeId;
 use thermidor_model::backup::{BackupMode, BackupRecord, Subject};
@@ -22,7 +22,7 @@ pub(super) struct Run {
     pub subject: Subject,
     pub task: Task,
     /// Each friend, and whether a person has requested the task there.
-    pub friends: Vec<(Admitted, bool)>,
+    pub friends: Vec<(AdmittedTask, bool)>,
 }
 
 impl Run {
@@ -81,14 +81,14 @@ impl ScheduleInputs<'_> {
             subject: subject.clone(),
             friend: friend.clone(),
             task: running.task,
-            place: running.place,
-            age: self.instant.duration_since(running.begun).as_millis() as u64,
+            slot: running.place,
+            age_ms: self.instant.duration_since(running.begun).as_millis() as u64,
         });
         placed.collect()
     }
 
     /// Returns the tasks that may begin, the requested ones first.
-    fn waiting(&self) -> Vec<Waiting> {
+    fn waiting(&self) -> Vec<WaitingTask> {
         let schedules = wanted_backups(self.state);
         let mut records = complete_records(self.state);
         self.queue.ended_causes.end_retry_delays(self.state, &mut records, self.now);
@@ -113,7 +113,7 @@ impl ScheduleInputs<'_> {
                     friend: friend.clone(),
                     task: *task,
                     at: self.now,
-                    why: reason,
+                    reason,
                 },
                 true,
             )
@@ -121,7 +121,7 @@ impl ScheduleInputs<'_> {
 
         let all = requested.chain(due.into_iter().map(|decision| (decision, false)));
         let waiting =
-            |(decision, is_requested)| Waiting { is_first: is_first(&decision), decision, is_requested };
+            |(decision, is_requested)| WaitingTask { is_first: is_first(&decision), decision, is_requested };
         all.filter(|(decision, _)| self.may_begin(decision)).map(waiting).collect()
     }
 
@@ -213,7 +213,7 @@ impl ScheduleInputs<'_> {
             friend: friend.clone(),
             task: Task::Forget(Forget::Rest),
             at: self.now,
-            why: format!("{friend} still has data of deleted backups of {subject}"),
+            reason: format!("{friend} still has data of deleted backups of {subject}"),
         };
         due.map(decision).collect()
     }
@@ -229,7 +229,7 @@ mod tests {
     use super::super::queue::RunningTask;
     use super::super::wanted::tests::{home, state};
     use super::*;
-    use thermidor_backup::schedule::Place;
+    use thermidor_backup::schedule::TaskSlot;
     use thermidor_model::ServiceName;
     use thermidor_model::testing::mail;
 
@@ -279,7 +279,7 @@ mod tests {
 
         let progress = tokio::sync::watch::Sender::default().subscribe();
         let task = Task::Backup;
-        let place = Place::FirstUpload;
+        let place = TaskSlot::FirstUpload;
         let folder = "mail".into();
         queue
             .running

@@ -45,8 +45,8 @@ impl EndedCauses {
             let Some(changed) = changes.into_iter().flatten().filter(|at| *at <= now).max() else { continue };
 
             // A test that has found the backup bad would fetch everything again for the same result.
-            let test = record.drill.as_mut().and_then(|test| test.failure.as_mut());
-            let test = test.filter(|failure| failure.passes == FailureEnds::ByItself);
+            let test = record.test_restore.as_mut().and_then(|test| test.failure.as_mut());
+            let test = test.filter(|failure| failure.ends == FailureEnds::ByItself);
             for failure in record.failure.iter_mut().chain(test).filter(|failure| failure.at < changed) {
                 // The retry delay counts from this time.
                 failure.at = 0;
@@ -182,7 +182,7 @@ fn can_be_probed(failure: &BackupFailure, is_place: bool) -> bool {
     match failure.place_fault {
         _ if failure.lacks_room() => true,
         Some(fault) => is_harmless_to_repeat(fault),
-        None => !is_place && (failure.passes == FailureEnds::ByItself || failure.last_passes),
+        None => !is_place && (failure.ends == FailureEnds::ByItself || failure.last_is_transient),
     }
 }
 

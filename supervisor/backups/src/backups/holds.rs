@@ -120,8 +120,7 @@ impl Holds {
     }
 
     /// Handles a request of a radiator, which may be this one.
-    #[deprecated = "answer=>handle_request"]
-    pub async fn answer(&self, request: HoldRequest) -> anyhow::Result<Acknowledged> {
+    pub async fn handle_request(&self, request: HoldRequest) -> anyhow::Result<Acknowledged> {
         match request {
             HoldRequest::Begin { service, mode, limit_ms, claim } => {
                 self.begin(service, mode, Duration::from_millis(limit_ms), claim).await?;
@@ -255,11 +254,11 @@ impl Holds {
 
     /// A container that was not seen yet may run.
     fn may_be_running(&self, service: &ServiceName) -> bool {
-        self.shared.lock().container(service).is_none_or(|seen| seen.found.running)
+        self.shared.lock().container(service).is_none_or(|seen| seen.status.running)
     }
 
     fn first_process(&self, service: &ServiceName) -> Option<u32> {
-        self.shared.lock().container(service).filter(|seen| seen.found.running)?.found.pid
+        self.shared.lock().container(service).filter(|seen| seen.status.running)?.status.pid
     }
 
     async fn wait_until_leaving(&self, service: &ServiceName) {

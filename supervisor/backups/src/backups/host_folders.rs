@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use thermidor_backup::place::TOP;
 use thermidor_model::ServiceName;
-use thermidor_model::folder_observation::FolderLook;
-use thermidor_model::host_needs::lack_words;
+use thermidor_model::folder_observation::FolderObservation;
+use thermidor_model::host_needs::lack_message;
 use thermidor_model::place_address::PlaceKind;
 use thermidor_model::spec::app_paths::clean;
 use thermidor_model::state::State;
 
 /// A summary of each folder, by its path. `None` if it is not known.
-type FolderSummaries = BTreeMap<String, Option<FolderLook>>;
+type FolderSummaries = BTreeMap<String, Option<FolderObservation>>;
 
 /// Fails unless each folder is the one that the home knows. A backup of an empty mount point would pass for the
 /// newest, and the real ones would expire.
@@ -25,7 +25,7 @@ pub(super) async fn ensure_present(
     let Some(spec) = state.declared_service(app) else { return Ok(()) };
     let mut least = state.least_in_host_folders(app, backups.node.id());
     least.retain(|path, _| spec.host_path_in_backup(path).is_some());
-    let found = backups.engine.look_at_folders(app, least.keys().cloned().collect()).await?;
+    let found = backups.engine.inspect_folders(app, least.keys().cloned().collect()).await?;
     ensure_nothing_lacks(&least, &found)
 }
 
@@ -38,7 +38,7 @@ fn ensure_nothing_lacks(least: &FolderSummaries, found: &FolderSummaries) -> any
         };
 
         if let Some(lack) = lack {
-            anyhow::bail!("{path} can't be backed up: {}", lack_words(&[lack]));
+            anyhow::bail!("{path} can't be backed up: {}", lack_message(&[lack]));
         }
     }
     Ok(())
@@ -62,15 +62,16 @@ mod tests {
 
     #[test]
     fn an_empty_mount_point_is_not_backed_up() {
-        let summaries =
-            |summary: Option<FolderLook>| FolderSummaries::from([("/mnt/usb/photos".to_owned(), summary)]);
-        let disk = summaries(Some(FolderLook::new("/mnt/usb", true)));
+        let summaries = |summary: Option<FolderObservation>| {
+            FolderSummaries::from([("/mnt/usb/photos".to_owned(), summary)])
+        };
+        let disk = summaries(Some(FolderObservation::new("/mnt/usb", true)));
         ensure_nothing_lacks(&disk, &disk).unwrap();
 
         for (found, message) in [
-            (Some(FolderLook::new("/", false)), "no file system mounted at /mnt/usb"),
-            (Some(FolderLook::new("/", true)), "no file system mounted at /mnt/usb"),
-            (Some(FolderLook::new("/mnt/usb", false)), "no files in /mnt/usb/photos"),
+            (Some(FolderObservation::new("/", false)), "no file system mounted at /mnt/usb"),
+            (Some(FolderObservation::new("/", true)), "no file system mounted at /mnt/usb"),
+            (Some(FolderObservation::new("/mnt/usb", false)), "no files in /mnt/usb/photos"),
             (None, "no readable /mnt/usb/photos"),
         ] {
             let error = ensure_nothing_lacks(&disk, &summaries(found)).unwrap_err().to_string();

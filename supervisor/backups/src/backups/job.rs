@@ -18,11 +18,13 @@ use thermidor_backup::restic::{Progress, Restic, RetentionPolicy};
 use thermidor_backup::schedule::{JobKey, Task, settle};
 use thermidor_backup::vault_connection::VaultConnection;
 use thermidor_friends::friends::spread_connection::{connect_to_place, connect_to_spread};
-use thermidor_friends::friends::vault_connection::{confirmation_hint, connect_to_vault, passes_of};
+use thermidor_friends::friends::vault_connection::{confirmation_hint, connect_to_vault, how_failure_ends};
 use thermidor_friends::places::{radiator_with_disk, with_fault};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::ticks::within;
-use thermidor_model::backup::{BackupFailure, BackupMode, BackupRecord, FailureEnds, HOME_EVERY_MS, Subject};
+use thermidor_model::backup::{
+    BackupFailure, BackupMode, BackupRecord, FailureEnds, HOME_INTERVAL_MS, Subject,
+};
 use thermidor_model::event::{BackupEvent, Fact};
 use thermidor_model::name::{HomeName, UnixMs};
 use thermidor_model::state::State;
@@ -84,11 +86,11 @@ impl BackupJob {
         let mut pairs = Vec::new();
         for (admitted, is_requested) in friends {
             let friend = admitted.decision.friend;
-            tracing::info!(%subject, %friend, ?task, "{}", admitted.decision.why);
+            tracing::info!(%subject, %friend, ?task, "{}", admitted.decision.reason);
 
             let key = (subject.clone(), friend.clone());
             let progress = watch::Sender::default();
-            let place = admitted.place;
+            let place = admitted.slot;
             let running =
                 RunningTask { task, place, begun, folder: folder.into(), progress: progress.subscribe() };
             let mut inner = queue.lock();
@@ -218,7 +220,7 @@ impl PairTask {
                 return;
             }
 
-            let command = Command::NoteBackup {
+            let command = Command::RecordBackup {
                 subject: self.subject.clone(),
                 friend: friend.clone(),
                 was: Box::new(was.clone()),
@@ -334,7 +336,7 @@ impl JobContext<'_> {
                 test_restore::run(self.backups, self.state, vault_job, connection, was, pair.is_requested)
                     .await
             }
-            (None, Task::Ask) => vault_job.audit(was, unix_ms).await,
+            (None, Task::SpotCheck) => vault_job.audit(was, unix_ms).await,
             (None, Task::Forget(what)) => self.delete_backups(pair, vault_job, what, was).await,
             (None, _) => vault_job.prove(was, unix_ms).await,
         }
@@ -485,7 +487,7 @@ impl JobContext<'_> {
                 }
                 let hint = e.downcast_ref::<DialError>().map(|e| confirmation_hint(e, &home));
                 let cause = format!("{e:#}{}", hint.unwrap_or_default());
-                return with_fault(failed(was, passes_of(&e), cause), e.downcast_ref());
+                return with_fault(failed(was, how_failure_ends(&e), cause), e.downcast_ref());
             }
         };
 
@@ -496,7 +498,7 @@ impl JobContext<'_> {
         let is_place = connection.place().is_some();
         let vault_job = VaultJob {
             restic: self.restic,
-            at: connection.local_address(),
+            address: connection.local_address(),
             kit: &connection.kit,
             home: if is_place { connection.home.clone() } else { home },
             is_place,
@@ -544,9 +546,9 @@ impl JobContext<'_> {
 
         // restic reports only that the vault is unreachable; the connection knows why.
         if let (Some(failure), Some(error)) = (&mut record.failure, connection.last_error())
-            && failure.passes == FailureEnds::ByItself
+            && failure.ends == FailureEnds::ByItself
         {
-            failure.why = error;
+            failure.error = error;
             return with_fault(record, connection.place_error().as_ref());
         }
         record
@@ -634,7 +636,7 @@ fn retention_policy(state: &State, subject: &Subject, at: &HomeName) -> Retentio
 /// The longest time between two backups that the schedule explains. `windows:` may add a day.
 fn longest_pause_ms(state: &State, subject: &Subject) -> u64 {
     let own = declared(state).find(|(name, _)| name.as_str() == subject.as_str());
-    own.map_or(HOME_EVERY_MS, |(_, spec)| spec.every_ms) + 24 * 3_600_000
+    own.map_or(HOME_INTERVAL_MS, |(_, spec)| spec.interval_ms) + 24 * 3_600_000
 }
 
 /// Warns of symbolic links that the installed restic can't store. No proof would notice them.
@@ -672,7 +674,7 @@ mod tests {
     fn an_upload_that_outlasts_its_snapshot_goes_on_and_needs_no_person() {
         let after = |lasted| failure_after_loss(&BackupRecord::default(), "it was too old".into(), lasted);
         assert_eq!(after(thermidor_volume::snapshot::AGE_MAX), None);
-        assert_eq!(after(Duration::from_secs(5)).unwrap().passes, FailureEnds::ByItself);
+        assert_eq!(after(Duration::from_secs(5)).unwrap().ends, FailureEnds::ByItself);
     }
 
     #[test]
@@ -697,13 +699,13 @@ mod tests {
         let dial_error =
             |failed: ConnectError| anyhow::Error::from(DialError(vec![("alice".into(), failed)]));
         let refused = io::Error::from(io::ErrorKind::ConnectionRefused);
-        assert_eq!(passes_of(&dial_error(ConnectError::Unreachable(refused))), FailureEnds::ByItself);
+        assert_eq!(how_failure_ends(&dial_error(ConnectError::Unreachable(refused))), FailureEnds::ByItself);
         assert_eq!(
-            passes_of(&dial_error(ConnectError::Silent(Duration::from_secs(1)))),
+            how_failure_ends(&dial_error(ConnectError::Silent(Duration::from_secs(1)))),
             FailureEnds::ByItself
         );
-        assert_eq!(passes_of(&dial_error(ConnectError::NotKnown)), FailureEnds::ByItself);
-        assert_eq!(passes_of(&dial_error(ConnectError::Stranger)), FailureEnds::ByAPerson);
-        assert_eq!(passes_of(&anyhow::anyhow!("the home has no recovery kit")), FailureEnds::ByItself);
+        assert_eq!(how_failure_ends(&dial_error(ConnectError::NotKnown)), FailureEnds::ByItself);
+        assert_eq!(how_failure_ends(&dial_error(ConnectError::Stranger)), FailureEnds::ByAPerson);
+        assert_eq!(how_failure_ends(&anyhow::anyhow!("the home has no recovery kit")), FailureEnds::ByItself);
     }
 }

@@ -121,7 +121,7 @@ mod tests {
             let record = Box::new(record);
             done(
                 &mut state,
-                Command::NoteBackup { subject: subject.clone(), friend: home("alice"), was, record },
+                Command::RecordBackup { subject: subject.clone(), friend: home("alice"), was, record },
             );
         }
 

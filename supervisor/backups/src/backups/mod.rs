@@ -29,7 +29,7 @@ mod wanted;
 pub use before_update::back_up_before_update;
 pub use changes::start_change;
 pub(super) use commands::running;
-pub use commands::{BackupRequest, answer, list, start_backups};
+pub use commands::{BackupRequest, handle_request, list, start_backups};
 pub use holds::{HoldRequest, Holds};
 pub(crate) use host_folders::own_folders_inside;
 pub use problems::backup_statuses;
@@ -182,7 +182,7 @@ impl Backups {
             return BTreeSet::new();
         }
 
-        match self.leader.ask_view().await {
+        match self.leader.query_view().await {
             Some(view) => {
                 state.members.keys().copied().filter(|n| view.silence_ms(*n) > SILENCE_MAX_MS).collect()
             }

@@ -28,15 +28,19 @@ pub(super) fn home_with(places: &[(&str, &str)]) -> State {
 
     let backup = spec.services.get_mut(&mail()).unwrap().backup.as_mut().unwrap();
     backup.to = places.iter().map(|(name, _)| home(name)).collect();
-    backup.drill_ms = 7 * DAY;
+    backup.test_restore_interval_ms = 7 * DAY;
     state
 }
 
 /// Records that mail and the home itself were backed up and tested at that time.
 pub(super) fn backed_up(state: &mut State, place: &str, at: u64) {
     for subject in [Subject::HomeItself, Subject::Service(mail())] {
-        let record =
-            BackupRecord { made: Some(at), proven: Some(at), drilled: Some(at), ..BackupRecord::default() };
+        let record = BackupRecord {
+            made: Some(at),
+            proven: Some(at),
+            last_tested: Some(at),
+            ..BackupRecord::default()
+        };
         state.backups.entry(subject).or_default().insert(home(place), record);
     }
 }
@@ -112,7 +116,7 @@ fn a_disk_that_takes_turns_may_be_away_for_30_days() {
     // The disk is back, and its own test restore is still to come.
     let mut state = away_for(29);
     backed_up(&mut state, "blue", now);
-    state.backups.get_mut(&Subject::Service(mail())).unwrap().get_mut("blue").unwrap().drilled =
+    state.backups.get_mut(&Subject::Service(mail())).unwrap().get_mut("blue").unwrap().last_tested =
         Some(now - 29 * DAY);
     assert_eq!(backup_statuses(&state).1, []);
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Instant;
 use thermidor_api::backups::{BackupTask, DeletedBackups, EndedRequest};
 use thermidor_backup::restic::{Progress, Restic, ResticError, ResticSettings};
-use thermidor_backup::schedule::{JobKey, Place, Task};
+use thermidor_backup::schedule::{JobKey, Task, TaskSlot};
 use thermidor_host::paths::Paths;
 use thermidor_model::{ServiceName, SnapshotName};
 use tokio::sync::{Notify, OnceCell, watch};
@@ -73,7 +73,7 @@ impl QueueState {
 
 pub(crate) struct RunningTask {
     pub task: Task,
-    pub place: Place,
+    pub place: TaskSlot,
     pub begun: Instant,
     /// The folder in the friend's vault that the task uses.
     pub folder: String,

@@ -30,18 +30,18 @@ pub(super) async fn run(
     };
     if let Err(error) = is_possible {
         return server
-            .recorded(was.after_failure(unix_ms(), FailureEnds::ByItself, error.to_string()), unix_ms())
+            .with_findings(was.after_failure(unix_ms(), FailureEnds::ByItself, error.to_string()), unix_ms())
             .await;
     }
 
     match task {
-        Task::Ask => server.audit(was, unix_ms).await,
+        Task::SpotCheck => server.audit(was, unix_ms).await,
         Task::TestRestore => {
             // Only the test of a backup with very large files takes a lock.
             if let Err(error) = server.prepare_writing(Duration::ZERO).await {
                 tracing::info!(subject = %round.subject, "a test restore can take no lock: {error}");
             }
-            server.recorded(job.await, unix_ms()).await
+            server.with_findings(job.await, unix_ms()).await
         }
         Task::Backup => {
             server
@@ -102,7 +102,7 @@ pub(super) async fn forget_everything(
 
     // Whoever still has shares stays known, with its number.
     spread.head = None;
-    spread.bears = None;
+    spread.tolerable_losses = None;
     for holder in spread.holders.values_mut() {
         *holder =
             HolderRecord { number: holder.number, is_former: holder.is_former, ..HolderRecord::default() };
@@ -150,7 +150,7 @@ async fn forget_shares(
 
     let vault_job = VaultJob {
         restic,
-        at: connection.local_address(),
+        address: connection.local_address(),
         kit: &connection.kit,
         home: connection.home.clone(),
         generation: state.generation,
@@ -163,7 +163,7 @@ async fn forget_shares(
 
     let mut record = vault_job.forget(Forget::Everything, &[], &BackupRecord::default(), unix_ms).await;
     match record.failure.take() {
-        Some(failure) => Err(anyhow::Error::msg(failure.why)),
+        Some(failure) => Err(anyhow::Error::msg(failure.error)),
         None => Ok(record),
     }
 }

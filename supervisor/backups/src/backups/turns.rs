@@ -34,8 +34,8 @@ pub(super) fn sharing_test_restores(
 ) -> BTreeMap<JobKey, BackupRecord> {
     for ((subject, place), record) in &mut records {
         let of_group =
-            state.disks_in_turn(place).into_iter().map(|disk| state.backup_record(subject, disk).drilled);
-        record.drilled = of_group.fold(record.drilled, Option::max);
+            state.disks_in_turn(place).into_iter().map(|disk| state.backup_record(subject, disk).last_tested);
+        record.last_tested = of_group.fold(record.last_tested, Option::max);
     }
     records
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use thermidor_backup::schedule::{BackupSchedule, JobKey};
 pub(crate) use thermidor_friends::home_backup::{home_backup_radiator, retry_ms};
 use thermidor_host::clock::unix_ms;
-use thermidor_model::backup::{BackupRecord, BackupSpec, HOME_EVERY_MS, Subject};
+use thermidor_model::backup::{BackupRecord, BackupSpec, HOME_INTERVAL_MS, Subject};
 use thermidor_model::name::HomeName;
 use thermidor_model::state::{Overrides, State};
 use thermidor_model::telemetry::Serving;
@@ -70,10 +70,10 @@ pub fn wanted_backups(state: &State) -> Vec<BackupSchedule> {
         schedules.push(BackupSchedule {
             subject: Subject::Service(service.clone()),
             friends,
-            every: spec.every_ms,
+            interval_ms: spec.interval_ms,
             windows: spec.windows.clone(),
-            test_restore_every: spec.drill_ms,
-            retry: spec.retry_ms,
+            test_restore_interval_ms: spec.test_restore_interval_ms,
+            retry_delay_ms: spec.retry_ms,
         });
     }
 
@@ -81,7 +81,7 @@ pub fn wanted_backups(state: &State) -> Vec<BackupSchedule> {
         return schedules;
     }
 
-    let retry = retry_ms(state);
+    let retry_delay_ms = retry_ms(state);
     let content = content_hash(state);
     for friend in home_targets {
         let record = state.backups.get(&Subject::HomeItself).and_then(|records| records.get(friend));
@@ -89,10 +89,10 @@ pub fn wanted_backups(state: &State) -> Vec<BackupSchedule> {
         schedules.push(BackupSchedule {
             subject: Subject::HomeItself,
             friends: vec![friend.clone()],
-            every: if is_same { HOME_EVERY_MS } else { AT_ONCE_MS },
+            interval_ms: if is_same { HOME_INTERVAL_MS } else { AT_ONCE_MS },
             windows: Vec::new(),
-            test_restore_every: 0,
-            retry,
+            test_restore_interval_ms: 0,
+            retry_delay_ms,
         });
     }
     schedules
@@ -107,7 +107,7 @@ pub fn declared(state: &State) -> impl Iterator<Item = (&ServiceName, &BackupSpe
 /// Returns the services that are to get their first backup, and have not run yet. That backup would be empty.
 /// Unless a person has requested it, a service that is still starting gets some minutes to write its files.
 pub async fn not_yet_run(state: &State, leader: &Leader, is_requested: bool) -> BTreeSet<Subject> {
-    let is_starting = |it: &Serving| !is_requested && it.awaits_answer && it.unchanged_ms < 600_000;
+    let is_starting = |it: &Serving| !is_requested && it.awaits_response && it.unchanged_ms < 600_000;
     let is_new = |name: &&ServiceName| {
         let mut records =
             state.backups.get(&Subject::Service((*name).clone())).into_iter().flat_map(|all| all.values());
@@ -116,7 +116,7 @@ pub async fn not_yet_run(state: &State, leader: &Leader, is_requested: bool) -> 
 
     let mut new: Vec<_> = declared(state).map(|(name, _)| name).filter(is_new).collect();
     if !new.is_empty()
-        && let Some(view) = leader.ask_view().await
+        && let Some(view) = leader.query_view().await
     {
         let has_run = |name: &ServiceName| {
             let mut instances = view.reports.values().filter_map(|report| report.instances.get(name));
@@ -230,10 +230,10 @@ pub(super) mod tests {
         let spec = &mut state.declared.as_mut().unwrap().spec;
         let backup = BackupSpec {
             spread: Vec::new(),
-            every_ms: 3_600_000,
+            interval_ms: 3_600_000,
             to: vec![home("alice"), home("carol")],
             windows: vec![],
-            drill_ms: 0,
+            test_restore_interval_ms: 0,
             retry_ms: 120_000,
             ..BackupSpec::default()
         };
@@ -247,7 +247,8 @@ pub(super) mod tests {
             calls_us: None,
         };
         let words = ["a", "b", "c", "d"].map(String::from);
-        let friend = Friend { identity, words, confirmed_ms: Some(1), claims: None, kit_claims: vec![] };
+        let friend =
+            Friend { identity, words, confirmed_ms: Some(1), claimed_generation: None, kit_claims: vec![] };
         state.friends.insert(home("alice"), friend);
         state
     }
@@ -351,7 +352,7 @@ pub(super) mod tests {
             (&all[0].subject, all[0].friends.as_slice()),
             (&Subject::Service(mail()), &[home("alice")][..])
         );
-        assert_eq!((&all[1].subject, all[1].every), (&Subject::HomeItself, AT_ONCE_MS));
+        assert_eq!((&all[1].subject, all[1].interval_ms), (&Subject::HomeItself, AT_ONCE_MS));
 
         let (_, warnings) = backup_statuses(&state);
         assert!(warnings.iter().any(|w| w.to_string().contains("there is no friend carol")), "{warnings:?}");
@@ -439,19 +440,23 @@ pub(super) mod tests {
         let record =
             BackupRecord { made: Some(1), content: Some(content_hash(&state)), ..BackupRecord::default() };
         state.backups.entry(Subject::HomeItself).or_default().insert(home("alice"), record);
-        assert_eq!(wanted_backups(&state)[1].every, HOME_EVERY_MS, "what is noted of a backup is no change");
+        assert_eq!(
+            wanted_backups(&state)[1].interval_ms,
+            HOME_INTERVAL_MS,
+            "what is noted of a backup is no change"
+        );
 
-        let counted = thermidor_model::Command::NoteEnergy { node: 1, ledger: Default::default() };
+        let counted = thermidor_model::Command::RecordEnergy { node: 1, ledger: Default::default() };
         thermidor_model::testing::done(&mut state, counted);
-        assert_eq!(wanted_backups(&state)[1].every, HOME_EVERY_MS, "nor is counted energy");
+        assert_eq!(wanted_backups(&state)[1].interval_ms, HOME_INTERVAL_MS, "nor is counted energy");
 
         let salon = thermidor_model::RadiatorName::new("salon").unwrap();
         state.overrides.targets_c.insert(salon.clone(), 21.0);
         state.overrides.target_ends_ms.insert(salon.clone(), 5);
         state.overrides.heat_off.insert(salon);
         state.overrides.mode.until_ms = Some(5);
-        assert_eq!(wanted_backups(&state)[1].every, HOME_EVERY_MS, "nor is a turn of a thermostat");
+        assert_eq!(wanted_backups(&state)[1].interval_ms, HOME_INTERVAL_MS, "nor is a turn of a thermostat");
         state.overrides.stopped.insert(mail());
-        assert_eq!(wanted_backups(&state)[1].every, AT_ONCE_MS);
+        assert_eq!(wanted_backups(&state)[1].interval_ms, AT_ONCE_MS);
     }
 }

@@ -43,7 +43,7 @@ impl KitHome {
         let subject = Subject::Service(mail());
         let vault_job = VaultJob {
             restic,
-            at: connection.local_address(),
+            address: connection.local_address(),
             kit: &connection.kit,
             home: HomeName::new("maison").unwrap(),
             generation: 1,
@@ -72,7 +72,7 @@ impl KitHome {
         let friend = lender.name.clone();
         let was = Box::new(was);
         let recorded = Box::new(record.clone());
-        self.apply(Command::NoteBackup { subject, friend, was, record: recorded }).await;
+        self.apply(Command::RecordBackup { subject, friend, was, record: recorded }).await;
         record
     }
 
@@ -114,7 +114,7 @@ async fn a_friend_takes_the_new_kit_while_a_spread_backup_stays_with_the_old_one
     let spread = SpreadRecord { head: Some(1), ..SpreadRecord::for_friends(None, &holders) };
     let record = Box::new(BackupRecord { spread: Some(Box::new(spread)), ..BackupRecord::default() });
     let friend = HomeName::spread();
-    home.apply(Command::NoteBackup { subject: subject.clone(), friend, was: Box::default(), record }).await;
+    home.apply(Command::RecordBackup { subject: subject.clone(), friend, was: Box::default(), record }).await;
 
     replace_kit(&home.node).await.unwrap();
     let new = kit(&home.node).unwrap().unwrap();
@@ -170,7 +170,7 @@ async fn a_new_kit_comes_to_a_friend_who_holds_to_the_old_one_until_its_person_h
     }
     let state = home.state();
     assert!(state.kit_change.as_ref().unwrap().waiting[&alpes.name].announced_ms.is_some());
-    assert_eq!(alpes.status().await.kit_said, Some(NewKeys::of(&new).unwrap()));
+    assert_eq!(alpes.status().await.announced_kit, Some(NewKeys::of(&new).unwrap()));
     assert!(home.opens(&alpes, &old, &new).await && home.opens(&alpes, &old, &old).await);
 
     std::fs::write(source.join("another"), "dear friends").unwrap();

@@ -15,7 +15,7 @@ use thermidor_friends::friends::spread_connection::{connect_to_place, places_of}
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::within;
 use thermidor_model::backup::Subject;
-use thermidor_model::backup_check::{BackupCheck, BackupVerdict, PlaceAnswer, Question, ShownBackup};
+use thermidor_model::backup_check::{BackupCheck, BackupVerdict, PlaceResponse, Question, ShownBackup};
 use thermidor_model::name::HomeName;
 use thermidor_model::replica::Position;
 use thermidor_model::restore::{RestoreOrder, RestoreStage};
@@ -125,9 +125,9 @@ impl Restores {
             } else {
                 tokio::time::timeout(UNSUSPECTED_TIMEOUT, shown).await.unwrap_or_else(|late| Err(late.into()))
             };
-            let response = shown.map(PlaceAnswer::Has).unwrap_or_else(|error| {
+            let response = shown.map(PlaceResponse::Has).unwrap_or_else(|error| {
                 tracing::warn!(%service, %place, "can't ask for a backup that is newer than its replica: {error:#}");
-                PlaceAnswer::Silent
+                PlaceResponse::Silent
             });
             (place, response)
         };
@@ -210,8 +210,7 @@ impl MemberCall for ShowPositions {
 }
 
 impl ShowPositions {
-    #[deprecated = "answer=>handle_request"]
-    pub async fn answer(self, paths: Paths) -> anyhow::Result<BTreeMap<VolumeName, Position>> {
+    pub async fn handle_request(self, paths: Paths) -> anyhow::Result<BTreeMap<VolumeName, Position>> {
         let read = move |volume: VolumeName| match read_position(&paths.volume(volume.as_str())) {
             Ok(position) => Ok((volume, position)),
             Err(error) => Err(anyhow::anyhow!("can't read the image of {volume}: {error}")),

@@ -16,7 +16,7 @@ pub fn resolve_request(
 ) -> Result<RestoreOrder, CommandError> {
     Ok(match request {
         RestoreRequest::Begin { wish: options } => {
-            RestoreOrder::Begin { wish: resolve_options(state, service, options)? }
+            RestoreOrder::Begin { options: resolve_options(state, service, options)? }
         }
         RestoreRequest::Undo => RestoreOrder::Undo,
         RestoreRequest::Keep => RestoreOrder::Keep,
@@ -32,7 +32,7 @@ pub(super) fn resolve_options(
 ) -> Result<RestoreOptions, CommandError> {
     let options = with_implied_path(state, service, options)?;
     match state.fetching_restore(service) {
-        Some(waiting) => replace_waiting(state, service, &waiting.wish, options),
+        Some(waiting) => replace_waiting(state, service, &waiting.options, options),
         None => Ok(options),
     }
 }
@@ -47,7 +47,7 @@ fn replace_waiting(
 ) -> Result<RestoreOptions, CommandError> {
     let is_same_kind = options.deleted_since_s.is_some() == waiting.deleted_since_s.is_some()
         && options.replace == waiting.replace;
-    let is_same_part = options.path == waiting.path && (is_same_kind || !options.is_open());
+    let is_same_part = options.path == waiting.path && (is_same_kind || !options.accepts_any_backup());
     let replaces_all = options.path.is_none() && options.snapshot.is_some();
     if !is_same_part && !replaces_all {
         let part = state.restored_part(service, waiting);
@@ -199,7 +199,7 @@ mod tests {
                 .map_err(|e| e.to_string())
                 .unwrap()
             {
-                RestoreOrder::Begin { wish: options } => options.path,
+                RestoreOrder::Begin { options } => options.path,
                 other => panic!("{other:?}"),
             }
         };

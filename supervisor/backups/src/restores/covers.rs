@@ -70,7 +70,7 @@ async fn lock_uncovered(
     service: &ServiceName,
     all: &[Place],
 ) -> anyhow::Result<NoStart> {
-    let no_start = shared.no_start(service).await;
+    let no_start = shared.lock_start(service).await;
     // A daemon may have been killed during a start.
     move_covers(shared, service, all).await?;
     Ok(no_start)
@@ -101,11 +101,11 @@ async fn move_covers(shared: &SharedObserved, service: &ServiceName, all: &[Plac
 /// parts mount only folders below the volume's root.
 fn first_process(shared: &SharedObserved, service: &ServiceName) -> anyhow::Result<Option<u32>> {
     let found = shared.lock();
-    if found.container(service).is_some_and(|seen| !seen.found.parts.is_empty()) {
+    if found.container(service).is_some_and(|seen| !seen.status.parts.is_empty()) {
         return Ok(None);
     }
 
-    let pid = found.container(service).filter(|seen| seen.found.running).and_then(|seen| seen.found.pid);
+    let pid = found.container(service).filter(|seen| seen.status.running).and_then(|seen| seen.status.pid);
     match found.engine_error() {
         Some(reason) if pid.is_none() => anyhow::bail!("can't tell whether its container runs: {reason}"),
         _ => Ok(pid),

@@ -59,8 +59,8 @@ async fn a_person_can_let_a_restore_finish_without_a_damaged_file() {
     assert!(dir.join("box/large.damaged").exists() && !dir.join("box/large").exists());
 
     home.begin(Default::default()).await;
-    home.until("the refusal", |state| !state.restores[&mail()].trouble.is_empty()).await;
-    let trouble = home.state().restores[&mail()].trouble.clone();
+    home.until("the refusal", |state| !state.restores[&mail()].error.is_empty()).await;
+    let trouble = home.state().restores[&mail()].error.clone();
     assert!(
         ["--from OTHER", "--to", "--accept-damaged"].iter().all(|way| trouble.contains(way)),
         "{trouble}"
@@ -129,7 +129,7 @@ async fn the_end_of_a_restore_names_a_friend_that_was_away() {
     let subject = Subject::Service(mail());
     let friend = carol.name.clone();
     let record = Box::new(BackupRecord { made: Some(1), ..BackupRecord::default() });
-    home.apply(Command::NoteBackup { subject, friend, was: Box::default(), record }).await;
+    home.apply(Command::RecordBackup { subject, friend, was: Box::default(), record }).await;
 
     home.begin(Default::default()).await;
     home.until_stage(Some(RestoreStage::Swapped)).await;

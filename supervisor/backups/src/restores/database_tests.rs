@@ -104,7 +104,7 @@ async fn a_merge_leaves_a_database_alone_and_its_advice_puts_it_back() {
 
     add(&db, 1);
     home.put("data/attachment", "new");
-    let replace = RestoreOrder::Begin { wish: home.replacing("/srv/data/my notes") };
+    let replace = RestoreOrder::Begin { options: home.replacing("/srv/data/my notes") };
     for (order, expected) in [(replace, "50"), (RestoreOrder::Undo, "2051")] {
         home.order(order).await;
         home.until_stage(Some(RestoreStage::Swapped)).await;
@@ -161,7 +161,7 @@ async fn a_database_is_replaced_from_the_last_backup_of_any_place_that_has_it() 
     let refused = home.refusal(home.part("/srv/data/db")).await;
     assert!(refused.contains("`thermidor restore mail /srv/data/db --replace`"), "{refused}");
 
-    let replace = RestoreOrder::Begin { wish: home.replacing("/srv/data/db") };
+    let replace = RestoreOrder::Begin { options: home.replacing("/srv/data/db") };
     for (order, expected) in [(replace, "2050"), (RestoreOrder::Undo, "57")] {
         home.order(order).await;
         home.until_stage(Some(RestoreStage::Swapped)).await;
@@ -182,7 +182,7 @@ async fn a_replacement_that_waits_for_a_choice_stays_a_replacement() {
     let refused = home.refusal(home.replacing("/srv/photos")).await;
     assert!(refused.contains("`thermidor restore mail --path box/photos --replace --snapshot "), "{refused}");
 
-    home.order(RestoreOrder::Begin { wish: home.replacing("/srv/photos") }).await;
+    home.order(RestoreOrder::Begin { options: home.replacing("/srv/photos") }).await;
     let merge = RestoreRequest::Begin { wish: home.part("/srv/photos") };
     let refused = resolve_request(&home.state(), &mail(), merge).unwrap_err().to_string();
     assert!(refused.contains("has to end or be cancelled first"), "{refused}");
@@ -202,7 +202,7 @@ async fn webmails_damaged_database_is_replaced_and_no_mailbox_changes() {
     home.put("webmail/roundcube.db", "damaged");
     home.put(uids, "3 V1700000000 N2\n");
 
-    home.order(RestoreOrder::Begin { wish: home.replacing("/srv/mail/webmail/roundcube.db") }).await;
+    home.order(RestoreOrder::Begin { options: home.replacing("/srv/mail/webmail/roundcube.db") }).await;
     home.until_stage(Some(RestoreStage::Swapped)).await;
     assert_eq!(rows(&db), "50");
     assert_eq!(home.read(uids).as_deref(), Some("3 V1700000000 N2\n"));
@@ -285,7 +285,7 @@ async fn a_servers_folder_is_only_replaced_as_a_whole() {
     assert!(message.contains(advice), "{message}");
     assert_eq!(home.names("pg/pg_wal"), ["2"]);
 
-    home.order(RestoreOrder::Begin { wish: home.replacing("/srv/pg") }).await;
+    home.order(RestoreOrder::Begin { options: home.replacing("/srv/pg") }).await;
     home.until_stage(Some(RestoreStage::Swapped)).await;
     assert_eq!(home.names("pg/pg_wal"), ["1"]);
     assert_eq!(home.read("photo").as_deref(), Some("new"));

@@ -63,7 +63,7 @@ impl Restores {
         let replacement = replacement(state, service, &database.path, options, short_id(&offer.snapshot));
         Err(MissingPath::new(
             service,
-            Impossible::Database { named, is_part, engine: database.engine, replacement },
+            Impossible::Database { path: named, is_part, engine: database.engine, replacement },
         )
         .into())
     }
@@ -125,11 +125,11 @@ pub(super) fn left_alone(
     restore: &Restore,
     databases: &BTreeSet<NamedDatabase>,
 ) -> Vec<SkippedDatabase> {
-    let volume = volume_of(restore.wish.path.as_deref().unwrap_or_default());
+    let volume = volume_of(restore.options.path.as_deref().unwrap_or_default());
     let snapshot = restore.source.as_ref().map_or("ID", |source| &source.snapshot);
     let skipped = |NamedDatabase { path, engine }: &NamedDatabase| SkippedDatabase {
         engine: engine.clone(),
-        replacement: replacement(state, service, &format!("{volume}/{path}"), &restore.wish, snapshot),
+        replacement: replacement(state, service, &format!("{volume}/{path}"), &restore.options, snapshot),
     };
     databases.iter().take(NAMED_MAX).map(skipped).collect()
 }

@@ -52,7 +52,7 @@ impl Restores {
         wanted: &Restore,
         held: bool,
     ) -> anyhow::Result<bool> {
-        let Restore { number, wish: ref options, .. } = *wanted;
+        let Restore { number, ref options, .. } = *wanted;
         if held {
             ensure_first_in_folders(state, service)?;
         }
@@ -72,10 +72,10 @@ impl Restores {
         let fetches = self.make_room(state, service, options, &plan, to_fill).await?;
         self.ensure_room_on_disks(state, &fetches).await?;
 
-        if !wanted.trouble.is_empty() {
+        if !wanted.error.is_empty() {
             self.propose_order(
                 service,
-                RestoreOrder::Trouble { number, why: String::new(), never_kept: false, obstacle: None },
+                RestoreOrder::Stalled { number, error: String::new(), never_kept: false, obstacle: None },
             )
             .await;
         }
@@ -203,10 +203,10 @@ impl Restores {
         }
 
         // A disk that is not reported passes, so a new leader gets the time to hear from all.
-        let mut view = self.leader.ask_view().await;
+        let mut view = self.leader.query_view().await;
         if view.as_ref().is_none_or(|view| Duration::from_millis(view.leading_ms) < REPORT_DELAY_MAX) {
             tokio::time::sleep(REPORT_DELAY_MAX).await;
-            view = self.leader.ask_view().await;
+            view = self.leader.query_view().await;
         }
         let view = view.context("no leader tells how much room the replicas' disks have")?;
 

@@ -23,7 +23,7 @@ use thermidor_model::backup_order::BackupOrder;
 use thermidor_model::name::{HomeName, UnixMs};
 use thermidor_model::restore::{RestoreOptions, RestoreSource, RestoreStage};
 use thermidor_model::restore_impossible::Impossible;
-use thermidor_model::spec::suggest::shell_word;
+use thermidor_model::spec::suggest::shell_quote;
 use thermidor_model::{ServiceName, State};
 
 /// Folder of a snapshot with the files of all volumes.
@@ -140,7 +140,7 @@ impl Restores {
         let goes_on = is_announced(&best.snapshot);
         // Somebody who names a snapshot knows which one is wanted. Deleted files are only added, from whatever is
         // there.
-        if options.is_open() && !goes_on && options.deleted_since_s.is_none() {
+        if options.accepts_any_backup() && !goes_on && options.deleted_since_s.is_none() {
             let before = match lost {
                 Some(HomeLoss::Waits(at) | HomeLoss::Began(at)) if !best.is_since => timestamp(at),
                 _ => None,
@@ -284,7 +284,7 @@ fn is_announced(
     let restore = state.restores.get(service);
     let source = restore
         .filter(|restore| {
-            matches!(restore.stage, RestoreStage::Filling { .. }) && restore.wish.path == options.path
+            matches!(restore.stage, RestoreStage::Filling { .. }) && restore.options.path == options.path
         })
         .and_then(|restore| restore.source.as_ref());
     purpose == ReadPurpose::Home && source.is_some_and(|source| source.snapshot == short_id(snapshot))
@@ -313,7 +313,11 @@ fn no_backup_error(
     let names: Vec<String> =
         observed.iter().filter(has_none).map(|observed| observed.friend.to_string()).collect();
 
-    if options.is_open() && matches!(lost, Some(HomeLoss::Waits(_))) && is_sure && !names.is_empty() {
+    if options.accepts_any_backup()
+        && matches!(lost, Some(HomeLoss::Waits(_)))
+        && is_sure
+        && !names.is_empty()
+    {
         let all_responded = names.len() == observed.len();
         let names = names.join(" and ");
         let last_stored = observed
@@ -446,7 +450,7 @@ fn choose(
     let mut chosen = None::<Snapshot>;
     let mut passed_over = None;
     for snapshot in snapshots.into_iter().filter(|s| before.is_none_or(|before| s.time < before)) {
-        if BlobName::read(snapshot.id.as_str()).is_some_and(|name| partial.contains(&name)) {
+        if BlobName::parse(snapshot.id.as_str()).is_some_and(|name| partial.contains(&name)) {
             passed_over = Some(snapshot);
         } else if snapshot.order().is_some()
             || !snapshot.is_ahead(now)
@@ -468,7 +472,7 @@ fn whole_seconds(time: Timestamp) -> Timestamp {
 fn path_options(options: &RestoreOptions) -> String {
     let Some(path) = &options.path else { return String::new() };
     let replace = if options.replace { " --replace" } else { "" };
-    format!(" --path {}{replace}", shell_word(path))
+    format!(" --path {}{replace}", shell_quote(path))
 }
 
 /// The beginning of a snapshot's id, as people type it.

@@ -40,7 +40,7 @@ async fn lost_with_folder(folder: &Path) -> (MailHome, State, String, Friend) {
     let snapshot = home.back_up_as(&alice, &folder_name(&folder)).await;
     tokio::time::sleep(Duration::from_millis(1100)).await;
 
-    home.order(RestoreOrder::Begin { wish: RestoreOptions::default() }).await;
+    home.order(RestoreOrder::Begin { options: RestoreOptions::default() }).await;
     let mut state = (*home.state()).clone();
     let number = state.restores[&mail()].number;
     state.restores.insert(mail(), Restore::new(number, RestoreOptions::default(), true, unix_ms()));
@@ -116,7 +116,7 @@ async fn a_whole_restore_leaves_excluded_files_in_place_or_names_them() {
         home.put(name, "late");
     }
 
-    home.order(RestoreOrder::Begin { wish: RestoreOptions::default() }).await;
+    home.order(RestoreOrder::Begin { options: RestoreOptions::default() }).await;
     home.until_stage(Some(RestoreStage::Swapped)).await;
     let state = home.state();
     let named = Wording::of(state.excluded_set_aside(&mail()).unwrap()).text;

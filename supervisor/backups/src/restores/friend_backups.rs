@@ -189,7 +189,7 @@ impl BackupPlace<'_> {
 
 impl FriendBackups {
     pub fn is_complete(&self, snapshot: &Snapshot) -> bool {
-        !BlobName::read(snapshot.id.as_str()).is_some_and(|name| self.partial.contains(&name))
+        !BlobName::parse(snapshot.id.as_str()).is_some_and(|name| self.partial.contains(&name))
     }
 
     pub fn last_complete(&self) -> Option<&Snapshot> {
@@ -237,7 +237,7 @@ pub(super) fn tree_of(snapshot: &Snapshot) -> anyhow::Result<BlobName> {
 /// restic reports only that the vault is unreachable; the connection knows why. That does not apply to other errors,
 /// such as a full disk.
 fn blame(connection: &VaultConnection, error: ResticError) -> anyhow::Error {
-    if error.passes() == FailureEnds::ByItself
+    if error.failure_ends() == FailureEnds::ByItself
         && let Some(cause) = connection.last_error()
     {
         return anyhow::Error::msg(cause);

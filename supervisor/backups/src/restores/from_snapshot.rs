@@ -13,8 +13,7 @@ use tokio::sync::OwnedMutexGuard;
 
 impl Restores {
     /// Waits until a service that is held has its volumes and has stopped. It does not start while the result is kept.
-    #[deprecated = "until_still=>wait_until_stopped"]
-    pub async fn until_still(
+    pub async fn wait_until_stopped(
         &self,
         state: &State,
         service: &ServiceName,

@@ -11,14 +11,14 @@ use std::path::Path;
 use thermidor_backup::restore;
 use thermidor_host::mountinfo;
 use thermidor_model::backup_sources::{folder_name, path_on_radiator};
-use thermidor_model::folder_observation::FolderLook;
-use thermidor_model::host_needs::{accept_hint, lack_words};
+use thermidor_model::folder_observation::FolderObservation;
+use thermidor_model::host_needs::{accept_hint, lack_message};
 use thermidor_model::restore::{Restore, RestoreOptions, RestoreStage};
 use thermidor_model::restore_impossible::{FolderObstacle, Impossible};
 use thermidor_model::restore_result::Skipped;
 use thermidor_model::spec::app_paths::{clean, overlap};
 use thermidor_model::{ServiceName, State};
-use thermidor_volume::host_path::look_at;
+use thermidor_volume::host_path::inspect;
 
 /// The folders that a request may concern.
 pub(super) fn concerned_folders(
@@ -34,11 +34,11 @@ pub(super) fn concerned_folders(
 /// Whether another app's restore has this shared folder, which has room for only one. A restore that names the folder
 /// comes first, then that of the first app.
 fn is_taken_by_other(state: &State, service: &ServiceName, place: &Place) -> bool {
-    let names_it = |restore: &Restore| restore.wish.path.is_some() && place.is_meant_by(&restore.wish);
+    let names_it = |restore: &Restore| restore.options.path.is_some() && place.is_meant_by(&restore.options);
     let is_named_here = state.restores.get(service).is_some_and(names_it);
     state.restores.iter().filter(|(other, _)| *other != service).any(|(other, restore)| {
         let concerns_it =
-            concerned_folders(state, other, &restore.wish).iter().any(|it| it.root == place.root);
+            concerned_folders(state, other, &restore.options).iter().any(|it| it.root == place.root);
         concerns_it && (names_it(restore) || (!is_named_here && other < service))
     })
 }
@@ -48,11 +48,11 @@ fn is_taken_by_other(state: &State, service: &ServiceName, place: &Place) -> boo
 pub(super) fn ensure_first_in_folders(state: &State, service: &ServiceName) -> anyhow::Result<()> {
     let own = concerned_folders(state, service, &RestoreOptions::default());
     for (other, restore) in state.restores.iter().filter(|(other, _)| *other < service) {
-        let is_under_way = restore.stage.holds() || restore.stage == RestoreStage::Cleaning;
+        let is_under_way = restore.stage.holds_service() || restore.stage == RestoreStage::Cleaning;
         let is_shared = |it: &Place| {
             own.iter().any(|own| own.root.starts_with(&it.root) || it.root.starts_with(&own.root))
         };
-        let shared = concerned_folders(state, other, &restore.wish).into_iter().find(is_shared);
+        let shared = concerned_folders(state, other, &restore.options).into_iter().find(is_shared);
         if let Some(place) = shared
             && is_under_way
         {
@@ -134,10 +134,10 @@ impl Restores {
         service: &ServiceName,
         restore: &Restore,
     ) -> anyhow::Result<Vec<Place>> {
-        let all = self.places_in_use(state, service, &restore.wish).await?;
-        let named = restore.wish.path.as_deref().and_then(path_on_radiator);
+        let all = self.places_in_use(state, service, &restore.options).await?;
+        let named = restore.options.path.as_deref().and_then(path_on_radiator);
         if let Some(path) = named
-            && !all.iter().any(|place| place.is_meant_by(&restore.wish))
+            && !all.iter().any(|place| place.is_meant_by(&restore.options))
         {
             anyhow::bail!(
                 "the restored files of {path} are not on this radiator: mount the disk that has them"
@@ -156,9 +156,9 @@ impl Restores {
         let folder = place.root.display().to_string();
         let known = state.least_in_host_folders(service, self.node.id()).remove(&folder).flatten();
         // The folder may be empty, because its files may be what is missing.
-        let least = FolderLook { has_files: false, ..known.unwrap_or_default() };
-        if let Some(lack) = place.run(look_at).await?.lack(&least, &folder) {
-            anyhow::bail!("{}. {}", lack_words(&[lack]), accept_hint(service));
+        let least = FolderObservation { has_files: false, ..known.unwrap_or_default() };
+        if let Some(lack) = place.run(inspect).await?.lack(&least, &folder) {
+            anyhow::bail!("{}. {}", lack_message(&[lack]), accept_hint(service));
         }
 
         // Restored files get to their places by being renamed.

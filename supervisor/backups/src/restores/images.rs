@@ -49,9 +49,9 @@ impl Restores {
         offer: &SnapshotOffer,
     ) -> anyhow::Result<Vec<Remark>> {
         let Some(containers) = &self.containers else { return Ok(Vec::new()) };
-        let mut images = other_images(state, service, &restore.wish, offer);
+        let mut images = other_images(state, service, &restore.options, offer);
         let mut remarks = Vec::new();
-        if restore.stage.holds() {
+        if restore.stage.holds_service() {
             remarks = replace_missing(containers, state, service, &mut images).await;
         } else {
             ensure_images(containers, service, &images, offer).await?;

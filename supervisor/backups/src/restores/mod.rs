@@ -24,7 +24,7 @@ pub use backup_check::{ShowPositions, positions_for_promotion};
 pub use commands::{resolve_request, validate_request};
 pub use covers::{start_covered, uncover_volume};
 pub(crate) use find_snapshot::MissingPath;
-pub use progress::{ShowProgress, answer};
+pub use progress::{ShowProgress, all_progress};
 pub use to_folder::to_folder;
 
 use super::backups::retry_ms;
@@ -202,11 +202,11 @@ impl Restores {
                 RestoreOrder::NothingMissing { number, summary: summary.clone() }
             }
             Err(ref e)
-                if !stage.holds()
+                if !stage.holds_service()
                     && let Some(MissingPath { why: reason, .. }) = e.downcast_ref() =>
             {
                 info!(%service, "its restore ends: {e:#}");
-                RestoreOrder::Impossible { number, why: reason.clone() }
+                RestoreOrder::Impossible { number, reason: reason.clone() }
             }
             Err(e) => {
                 let reason = format!("{e:#}");
@@ -217,14 +217,13 @@ impl Restores {
                 if matches!(obstacle, Some(Obstacle::Choice | Obstacle::Damage)) {
                     retry_delay = DECISION_RETRY_DELAY;
                 }
-                RestoreOrder::Trouble { number, why: reason, never_kept, obstacle }
+                RestoreOrder::Stalled { number, error: reason, never_kept, obstacle }
             }
         };
 
         // The attempt may have cleared the error that was recorded before it.
-        let recorded = self.node.state().borrow().restores.get(service).map(|now| now.trouble.clone());
-        let is_known =
-            matches!(&order, RestoreOrder::Trouble { why: reason, .. } if Some(reason) == recorded.as_ref());
+        let recorded = self.node.state().borrow().restores.get(service).map(|now| now.error.clone());
+        let is_known = matches!(&order, RestoreOrder::Stalled { error: reason, .. } if Some(reason) == recorded.as_ref());
         if !is_known {
             self.propose_order(service, order).await;
         }
@@ -242,7 +241,7 @@ impl Restores {
             let is_dropped =
                 restore.stage.is_before_the_swap() && now.restore_since(earlier, service).is_none();
             if has_left && is_dropped && self.node.leadership().borrow().is_me {
-                let part = earlier.typed_part(service, &restore.wish);
+                let part = earlier.typed_part(service, &restore.options);
                 record_event(&self.node, RestoreEvent::Dropped { service: service.clone(), part }).await;
             }
         }

@@ -23,7 +23,7 @@ impl MailHome {
         let was = state.backups.get(&subject).and_then(|records| records.get(&friend.name));
         let was = Box::new(was.cloned().unwrap_or_default());
         let record = Box::new(BackupRecord { made: Some(time_ms), order, ..BackupRecord::default() });
-        self.apply(Command::NoteBackup { subject, friend: friend.name.clone(), was, record }).await;
+        self.apply(Command::RecordBackup { subject, friend: friend.name.clone(), was, record }).await;
         id[..8].to_owned()
     }
 
@@ -74,7 +74,7 @@ async fn a_restore_does_not_take_a_backup_that_was_made_while_it_waited() {
 
     carol.task.abort();
     let from = |friend: &Friend| RestoreOrder::Begin {
-        wish: RestoreOptions { from: Some(friend.name.clone()), ..RestoreOptions::default() },
+        options: RestoreOptions { from: Some(friend.name.clone()), ..RestoreOptions::default() },
     };
     home.order(from(&carol)).await;
     home.back_up_next(&alice, unix_ms() + 2000).await;
@@ -161,7 +161,7 @@ async fn backups_with_recorded_sizes_are_listed_without_fetching_an_index_or_a_f
         let mut record = was.clone();
         record.sizes.insert(id[..8].to_owned(), BackupSize { files: count, bytes: count });
         let friend = alice.name.clone();
-        home.apply(Command::NoteBackup { subject: subject.clone(), friend, was, record }).await;
+        home.apply(Command::RecordBackup { subject: subject.clone(), friend, was, record }).await;
     }
 
     let listed = home.restores.history(&home.state(), &subject).await.unwrap();

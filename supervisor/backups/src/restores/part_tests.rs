@@ -78,7 +78,7 @@ impl MailHome {
         let stream = tokio::net::TcpStream::connect(connection.local_address()).await.unwrap();
         let client = VaultClient::handshake(stream, home.clone(), vault.clone(), Duration::from_secs(60));
 
-        let says = StatementBody::Delete(vec![(BlobKind::Snapshots, BlobName::read(id).unwrap())]);
+        let says = StatementBody::Delete(vec![(BlobKind::Snapshots, BlobName::parse(id).unwrap())]);
         let list = Statement {
             scope: None,
             version: VERSION,
@@ -208,8 +208,8 @@ async fn a_backup_of_last_year_is_found_by_its_date_although_the_vault_has_no_vi
     let readdress =
         |address: String| Command::ReaddressFriend { home: alice.name.clone(), addresses: vec![address] };
     home.apply(readdress(format!("127.0.0.1:{}", thermidor_testing::free_port()))).await;
-    home.order(RestoreOrder::Begin { wish: as_of(300) }).await;
-    home.until("its absence", |state| !state.restores[&mail()].trouble.is_empty()).await;
+    home.order(RestoreOrder::Begin { options: as_of(300) }).await;
+    home.until("its absence", |state| !state.restores[&mail()].error.is_empty()).await;
     home.apply(readdress(alice.address.clone())).await;
     home.until_stage(Some(RestoreStage::Swapped)).await;
     assert_eq!(home.read("a").as_deref(), Some("of last year"));

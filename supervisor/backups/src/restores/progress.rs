@@ -51,8 +51,7 @@ impl MemberCall for ShowProgress {
 pub struct AllProgress(BTreeMap<ServiceName, ByteProgress>);
 
 /// Returns the progress of all restores on this radiator, for another member.
-#[deprecated = "answer=>all_progress"]
-pub fn answer(restores: &Restores) -> AllProgress {
+pub fn all_progress(restores: &Restores) -> AllProgress {
     AllProgress(restores.progress.lock().clone())
 }
 

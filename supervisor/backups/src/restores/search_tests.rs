@@ -36,7 +36,7 @@ impl MailHome {
         let was = Box::new(BackupRecord::default());
         let record = Box::new(BackupRecord { made: Some(1), ..BackupRecord::default() });
         let subject = Subject::Service(mail());
-        self.apply(Command::NoteBackup { subject, friend: friend.name.clone(), was, record }).await;
+        self.apply(Command::RecordBackup { subject, friend: friend.name.clone(), was, record }).await;
         friend.task.abort();
     }
 
@@ -139,7 +139,7 @@ async fn a_waiting_restore_says_for_what_and_gives_way_only_to_another_backup_of
         let refused = home.request(other).unwrap_err();
         assert!(refused.contains("of /srv/notes,") && refused.contains("--cancel`"), "{refused}");
     }
-    assert_eq!(home.request(deleted_since(1)), Ok(RestoreOrder::Begin { wish: waiting }));
+    assert_eq!(home.request(deleted_since(1)), Ok(RestoreOrder::Begin { options: waiting }));
     home.request(RestoreOptions { from: Some(disk.name.clone()), ..path("notes") }).unwrap();
 
     let mut without_mail = home_spec(1);

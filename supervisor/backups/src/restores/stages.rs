@@ -21,7 +21,7 @@ use thermidor_model::restore::{Restore, RestoreOptions, RestoreOrder, RestoreSta
 use thermidor_model::restore_part::MAILDIR;
 use thermidor_model::restore_result::{MergeCounts, MergeSummary, Names};
 use thermidor_model::{ServiceName, State, VolumeName};
-use thermidor_radiator::apps::app_files::{jobs_with_inputs, repeat_restored_jobs, tell_restored};
+use thermidor_radiator::apps::app_files::{jobs_with_inputs, record_restored_data, repeat_restored_jobs};
 use thermidor_radiator::command_support::record_event;
 
 /// How long a service must have been stopped before its files are exchanged.
@@ -53,7 +53,7 @@ impl Place {
 
     /// The folder with the mailboxes of a mail service, if it is in this volume.
     fn mailboxes(&self, state: &State, service: &ServiceName) -> Option<PathBuf> {
-        let (volume, folder) = state.place_of_mailboxes(service)?;
+        let (volume, folder) = state.mailboxes_location(service)?;
         (volume.as_str() == self.volume).then(|| folder.into())
     }
 
@@ -81,7 +81,7 @@ impl Restores {
         let attached =
             state.volumes_of(service).all(|(name, volume)| found.is_attached(name.as_str(), volume.epoch));
         let is_running = found.is_in_use(service);
-        attached && !(stage.holds() && is_running)
+        attached && !(stage.holds_service() && is_running)
     }
 
     async fn repeat_jobs(
@@ -90,7 +90,7 @@ impl Restores {
         service: &ServiceName,
         restore: &Restore,
     ) -> anyhow::Result<()> {
-        if restore.stage == RestoreStage::Swapping && restore.wish.path.is_none() {
+        if restore.stage == RestoreStage::Swapping && restore.options.path.is_none() {
             self.shared.lock().forget_end(service);
         }
 
@@ -128,7 +128,7 @@ impl Restores {
                 let _no_start = self.until_stopped(state, service, stage).await?;
                 let has_earlier = self.swap(state, service, restore).await?;
                 self.repeat_jobs(state, service, restore).await?;
-                tell_restored(&self.node, &self.paths, state, service).await?;
+                record_restored_data(&self.node, &self.paths, state, service).await?;
                 has_earlier
             }
             RestoreStage::Cleaning => {
@@ -171,7 +171,7 @@ impl Restores {
         for place in self.filled_places(state, service, wanted).await? {
             let restored = place.in_snapshot();
             let boxes = place.mailboxes(state, service);
-            let part = wanted.wish.path.as_deref().and_then(path_in_volume);
+            let part = wanted.options.path.as_deref().and_then(path_in_volume);
             let staged = restored.clone();
             if !place.run(move |root| restore::has_restored(root, number, &staged)).await? {
                 continue;
@@ -264,8 +264,8 @@ impl Restores {
         let counts = MergeCounts { added: all.added, messages: all.messages, beside: all.beside };
         Ok(MergeSummary {
             // An earlier attempt has merged an unknown number.
-            counts: wanted.trouble.is_empty().then_some(counts),
-            was_search: wanted.wish.deleted_since_s.is_some(),
+            counts: wanted.error.is_empty().then_some(counts),
+            was_search: wanted.options.deleted_since_s.is_some(),
             more_left_alone: all.left_alone.len() - left_alone.len(),
             left_alone,
         })
@@ -313,7 +313,7 @@ pub(super) async fn renew_rewound_mail(
     state: &State,
     service: &ServiceName,
 ) -> anyhow::Result<()> {
-    let Some((mark, (volume, boxes))) = state.mail_rewound(service).zip(state.place_of_mailboxes(service))
+    let Some((mark, (volume, boxes))) = state.mail_rewound(service).zip(state.mailboxes_location(service))
     else {
         return Ok(());
     };

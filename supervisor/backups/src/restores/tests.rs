@@ -74,7 +74,7 @@ impl MailHome {
             epoch_was: 0,
             to: 1,
             sets,
-            why: ActivationReason::Start,
+            cause: ActivationReason::Start,
             reason,
         })
         .await;
@@ -196,7 +196,7 @@ fn default_options() -> RestoreOptions {
 }
 
 fn begin(options: RestoreOptions) -> RestoreOrder {
-    RestoreOrder::Begin { wish: options }
+    RestoreOrder::Begin { options }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -294,7 +294,7 @@ async fn an_unreachable_friend_is_reported_and_another_one_is_used() {
     home.put("a", "late");
     alice.task.abort();
     home.order(begin(RestoreOptions { from: Some(alice.name.clone()), ..default_options() })).await;
-    let is_reported = |s: &State| s.restores.get(&mail()).is_some_and(|r| r.trouble.contains("alice: "));
+    let is_reported = |s: &State| s.restores.get(&mail()).is_some_and(|r| r.error.contains("alice: "));
     home.until("alice's absence", is_reported).await;
     assert_eq!(home.read("a").as_deref(), Some("late"), "nothing was touched");
 
@@ -494,7 +494,7 @@ async fn after_a_volume_was_renamed_what_it_had_is_not_passed_over() {
     tokio::time::sleep(Duration::from_millis(1100)).await;
     home.back_up(&alice).await;
 
-    let trouble = |s: &State| s.restores.get(&mail()).map(|r| r.trouble.clone()).unwrap_or_default();
+    let trouble = |s: &State| s.restores.get(&mail()).map(|r| r.error.clone()).unwrap_or_default();
     home.order(begin(default_options())).await;
     home.until("the question", |s| trouble(s).contains(&format!("--snapshot {}", &full[..8]))).await;
     home.order(begin(RestoreOptions { snapshot: Some(full), ..default_options() })).await;
@@ -516,7 +516,7 @@ async fn a_renamed_service_finds_what_was_backed_up_under_its_former_name() {
     let friend = alice.name.clone();
     let was = Box::new(BackupRecord::default());
     let record = Box::new(record);
-    home.apply(Command::NoteBackup { subject, friend, was, record }).await;
+    home.apply(Command::RecordBackup { subject, friend, was, record }).await;
 
     let post = ServiceName::new("post").unwrap();
     let mut spec = home_spec(1);
@@ -543,8 +543,8 @@ async fn a_backup_of_an_emptied_volume_is_restored_only_if_a_person_chooses_it()
     }
 
     home.order(begin(default_options())).await;
-    home.until("the question", |s| s.restores.get(&mail()).is_some_and(|r| !r.trouble.is_empty())).await;
-    let question = home.state().restores[&mail()].trouble.clone();
+    home.until("the question", |s| s.restores.get(&mail()).is_some_and(|r| !r.error.is_empty())).await;
+    let question = home.state().restores[&mail()].error.clone();
     for id in [&full, &emptied] {
         assert!(question.contains(&format!("--snapshot {}", &id[..8])), "{question}");
     }

@@ -8,7 +8,7 @@ use std::sync::mpsc::{Sender, SyncSender, channel, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 use thermidor_api::command_stream::{CommandOrder, StreamMessage};
-use thermidor_api::{Ask, CommandError, client, request};
+use thermidor_api::{CommandError, TypedRequest, client, request};
 use thermidor_host::paths::Paths;
 use tokio::signal::unix::{SignalKind, signal};
 

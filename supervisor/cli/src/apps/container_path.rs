@@ -5,9 +5,9 @@ use crate::arguments::refused;
 use std::path::Path;
 use std::time::Duration;
 use thermidor_api::CommandError;
-use thermidor_app_data::live::asking::UnexpectedAnswer;
+use thermidor_app_data::live::asking::UnexpectedResponse;
 use thermidor_app_data::live::container_paths::{ContainerPathError, PartView, is_volume_path, rooted};
-use thermidor_app_data::live_orders::{ImageVolumes, LiveAnswer, LiveOrder};
+use thermidor_app_data::live_orders::{ImageVolumes, LiveOrder, LiveResponse};
 use thermidor_host::paths::Paths;
 use thermidor_model::spec::AppSpec;
 use thermidor_model::spec::app_paths::clean;
@@ -21,8 +21,7 @@ const VOLUME_ROOTS: [&str; 8] =
     ["folder", "outside", "paths", "volumes", "unnamed", "configs", "secrets", ".thermidor"];
 
 /// Explains why a path was not found in the volume. `with_part` shows how the command takes a part with a path.
-#[deprecated = "unplaced=>container_path_error"]
-pub fn unplaced(error: ContainerPathError, app: &ServiceName, with_part: &str) -> CommandError {
+pub fn container_path_error(error: ContainerPathError, app: &ServiceName, with_part: &str) -> CommandError {
     refused(format!("{app}: {error}")).with_hint(match error {
         ContainerPathError::Outside { .. } => {
             "give one of these paths, or one below it; the image's own files, `host:` folders and a NAS are not in the volume".into()
@@ -54,8 +53,8 @@ pub fn part_view(
 /// The volumes that an app's images declare.
 pub fn image_volumes(paths: &Paths, name: &ServiceName) -> anyhow::Result<ImageVolumes> {
     match LiveOrder::ImageVolumes.ask(&mut CopyConnection::waiting(paths, name, 0, RADIATOR_TIMEOUT), &[])? {
-        LiveAnswer::ImageVolumes(images) => Ok(images),
-        _ => Err(UnexpectedAnswer.into()),
+        LiveResponse::ImageVolumes(images) => Ok(images),
+        _ => Err(UnexpectedResponse.into()),
     }
 }
 
@@ -97,7 +96,7 @@ pub fn for_restore(
         return Ok(typed.into());
     }
 
-    let with_hint = |e| unplaced(e, name, &format!("PART:{text}"));
+    let with_hint = |e| container_path_error(e, name, &format!("PART:{text}"));
     let view = match part_view(paths, name, app, part, &path) {
         // A backup may have mounts that the volume has never had.
         Err(ContainerPathError::Outside { .. })

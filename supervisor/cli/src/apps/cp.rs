@@ -1,6 +1,6 @@
 //! `thermidor cp`: copies files between this machine and an app's volume, wherever that is.
 
-use crate::apps::container_path::{part_view, unplaced};
+use crate::apps::container_path::{container_path_error, part_view};
 use crate::apps::data_copy::CopyConnection;
 use crate::arguments::{refused, usage_error};
 use clap::Args;
@@ -95,9 +95,9 @@ fn declared_app<'a>(state: &'a State, name: &ServiceName) -> Result<&'a AppSpec,
 pub fn main(paths: &Paths, args: &CpArgs) -> Result<(), CommandError> {
     let (side, is_inward) = app_side(args)?;
     let name = ServiceName::new(side.app)?;
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let view = part_view(paths, &name, declared_app(&state, &name)?, side.part, &rooted(side.path))
-        .map_err(|e| unplaced(e, &name, &format!("{name}/PART:PATH")))?;
+        .map_err(|e| container_path_error(e, &name, &format!("{name}/PART:PATH")))?;
     let view = match args.set_aside {
         Some(set) => view.set_aside(set),
         None => view,
@@ -141,7 +141,7 @@ pub fn main(paths: &Paths, args: &CpArgs) -> Result<(), CommandError> {
     }
 
     if outgoing.bytes >= LARGE_WRITE_BYTES {
-        let home: HomeStatus = client::ask(paths, request::Status)?;
+        let home: HomeStatus = client::call(paths, request::Status)?;
         home.check_replica_disks(&[(name.as_str(), outgoing.bytes)]).map_err(|e| explain(e.into()))?;
     }
 

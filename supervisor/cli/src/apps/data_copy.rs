@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use thermidor_api::status::{HomeStatus, LARGE_WRITE_BYTES};
-use thermidor_api::{Ask, client, request};
+use thermidor_api::{TypedRequest, client, request};
 use thermidor_app_data::copy::DataCopy;
 use thermidor_app_data::live::edits::FolderEdits;
 use thermidor_app_data::live::followed::FollowedFolder;
-use thermidor_app_data::protocol::{CopyAnswer, CopyOrder, CopyRequest, MESSAGE_MAX, ORDER_MAX};
+use thermidor_app_data::protocol::{CopyOrder, CopyRequest, CopyResponse, MESSAGE_MAX, ORDER_TIMEOUT};
 use thermidor_app_data::sender::{CopyInterrupted, Destination};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
@@ -21,8 +21,7 @@ use thermidor_model::ServiceName;
 use thermidor_model::spec::AppSpec;
 
 /// How long a copy waits for the app's radiator, which downloads the images first.
-#[deprecated = "COPY_PATIENCE=>COPY_TIMEOUT"]
-pub const COPY_PATIENCE: Duration = Duration::from_secs(3600);
+pub const COPY_TIMEOUT: Duration = Duration::from_secs(3600);
 
 const RECORD_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -32,8 +31,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(3);
 
 /// Writes to standard error. A terminal that is gone must not end the command while containers are stopped.
-#[deprecated = "say=>print_notice"]
-pub fn say(text: &str) {
+pub fn print_notice(text: &str) {
     write_progress(text);
 }
 
@@ -43,8 +41,7 @@ pub struct CopyConnection<'a> {
     stream: Option<UnixStream>,
     session: u64,
     /// How long interruptions may go on before the copy fails.
-    #[deprecated = "patience=>timeout"]
-    pub patience: Duration,
+    pub timeout: Duration,
     /// Set when a person wants the command to end.
     pub is_cancelled: Arc<AtomicBool>,
     /// The size of the data for which the app waits, until it has been compared with the replicas' disks.
@@ -67,7 +64,7 @@ impl<'a> CopyConnection<'a> {
             app,
             stream: None,
             session: 0,
-            patience: timeout,
+            timeout,
             is_cancelled: Arc::default(),
             unchecked_bytes: None,
             waiting: None,
@@ -89,7 +86,7 @@ impl<'a> CopyConnection<'a> {
     fn ensure_room_on_disks(&mut self) -> anyhow::Result<()> {
         let Some(stored_bytes) = self.unchecked_bytes else { return Ok(()) };
         let home: HomeStatus =
-            client::ask(self.paths, request::Status).map_err(|e| CopyInterrupted(e.text))?;
+            client::call(self.paths, request::Status).map_err(|e| CopyInterrupted(e.text))?;
         self.unchecked_bytes = None;
 
         // What the volume holds may be an interrupted copy, which is not written again.
@@ -102,12 +99,12 @@ impl<'a> CopyConnection<'a> {
 
     /// Ends a stage: clears the bar, and forgets the interruptions so far.
     pub fn end_stage(&mut self) {
-        say(self.bar.clear());
+        print_notice(self.bar.clear());
         self.waiting = None;
     }
 
     pub fn has_given_up(&self) -> bool {
-        self.waiting.is_some_and(|(first, last)| last - first >= self.patience)
+        self.waiting.is_some_and(|(first, last)| last - first >= self.timeout)
     }
 
     /// Labels the progress as "checked", because later passes go through everything and send only what differs.
@@ -120,7 +117,7 @@ impl<'a> CopyConnection<'a> {
             Some(stream) => stream,
             None => {
                 let opening = request::CopyData { app: self.app.clone() }.into_table();
-                client::send(self.paths, &opening, Some(ORDER_MAX * 2)).map_err(io::Error::other)?
+                client::send(self.paths, &opening, Some(ORDER_TIMEOUT * 2)).map_err(io::Error::other)?
             }
         };
 
@@ -141,7 +138,7 @@ impl<'a> CopyConnection<'a> {
 }
 
 impl Destination for CopyConnection<'_> {
-    fn ask(&mut self, order: CopyOrder, bytes: &[u8]) -> anyhow::Result<CopyAnswer> {
+    fn ask(&mut self, order: CopyOrder, bytes: &[u8]) -> anyhow::Result<CopyResponse> {
         ensure!(!self.is_cancelled.load(Ordering::SeqCst), "the copy was interrupted");
         if matches!(order, CopyOrder::Begin) {
             self.session = rand::random();
@@ -153,12 +150,12 @@ impl Destination for CopyConnection<'_> {
         let response = self
             .exchange(&request)
             .map_err(|e| CopyInterrupted(format!("no answer from the daemon: {e}")))?;
-        let response = serde_json::from_slice::<CopyAnswer>(&response)?.into_result()?;
+        let response = serde_json::from_slice::<CopyResponse>(&response)?.into_result()?;
 
-        if matches!(&response, CopyAnswer::Awaited(contents) if !contents.is_empty()) {
+        if matches!(&response, CopyResponse::Awaited(contents) if !contents.is_empty()) {
             self.ensure_room_on_disks()?;
         }
-        if !bytes.is_empty() || matches!(response, CopyAnswer::Live(_)) {
+        if !bytes.is_empty() || matches!(response, CopyResponse::Live(_)) {
             self.waiting = None;
         }
         Ok(response)
@@ -173,21 +170,21 @@ impl Destination for CopyConnection<'_> {
         let taken = self.began.elapsed();
         let total = self.total_bytes.max(bytes);
         let left_s = seconds_left(total - bytes, bytes, taken);
-        say(&self.bar.update(taken, bytes, total, left_s).unwrap_or_default());
+        print_notice(&self.bar.update(taken, bytes, total, left_s).unwrap_or_default());
     }
 
     fn wait(&mut self, reason: &CopyInterrupted) -> anyhow::Result<()> {
         let now = Instant::now();
         // After so long without an interruption the copy has made progress, if only in comparing.
         let since =
-            self.waiting.filter(|(_, last)| now - *last < ORDER_MAX * 3).map_or(now, |(first, _)| first);
+            self.waiting.filter(|(_, last)| now - *last < ORDER_TIMEOUT * 3).map_or(now, |(first, _)| first);
         self.waiting = Some((since, now));
-        if now - since >= self.patience {
+        if now - since >= self.timeout {
             bail!("{reason}");
         }
 
         if now - since.max(self.last_notice.1) >= WAIT_NOTICE_DELAY && self.last_notice.0 != reason.0 {
-            say(&format!("{}Waiting: {reason}\n", self.bar.clear()));
+            print_notice(&format!("{}Waiting: {reason}\n", self.bar.clear()));
             self.last_notice = (reason.0.clone(), now);
         }
         std::thread::sleep(RETRY_DELAY);
@@ -207,21 +204,23 @@ pub fn record_copied(paths: &Paths, name: &ServiceName, app: &AppSpec, copy: &Da
         anyhow::Ok(())
     };
     if let Err(e) = record() {
-        say(&format!("warning: {name}: can't record what was copied, which the next `apply` does: {e:#}\n"));
+        print_notice(&format!(
+            "warning: {name}: can't record what was copied, which the next `apply` does: {e:#}\n"
+        ));
     }
 }
 
 /// Warns, before a copy, of the files that it will skip.
 pub fn warn_of_skipped(app: &ServiceName, copy: &DataCopy) {
     for text in copy.surveys.iter().filter_map(|survey| survey.skipped_text()) {
-        say(&format!("warning: {app}: {text}\n"));
+        print_notice(&format!("warning: {app}: {text}\n"));
     }
 }
 
 /// Warns, after a copy, of the paths at which the volume has kept its own files.
 pub fn warn_of_kept(app: &ServiceName, copy: &DataCopy) {
     for path in &copy.kept {
-        say(&format!(
+        print_notice(&format!(
             "warning: {app}: its volume had files at {path} already, and has kept these instead of the copy\n"
         ));
     }

@@ -88,7 +88,7 @@ impl CommandOptions {
             },
         };
         Ok(UserCommand {
-            words: words.to_vec(),
+            argv: words.to_vec(),
             entrypoint: None,
             user: self.user.clone(),
             working_dir: self.workdir.clone(),
@@ -102,7 +102,7 @@ impl CommandOptions {
 /// Runs `thermidor run APP`, and exits with the command's code.
 pub fn one_off(paths: &Paths, args: &OneOffArgs) -> Result<(), CommandError> {
     let command = UserCommand { entrypoint: args.entrypoint.clone(), ..args.options.command(&args.words)? };
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let (service, part) = find_part(&state, args.target.as_deref().unwrap_or_default(), "run")?;
     if part.is_none() {
         let hint = format!("run `thermidor exec {service} -- COMMAND`");
@@ -135,7 +135,7 @@ pub fn one_off(paths: &Paths, args: &OneOffArgs) -> Result<(), CommandError> {
 /// Runs `thermidor exec`, and exits with the command's code.
 pub fn main(paths: &Paths, args: &ExecArgs) -> Result<(), CommandError> {
     let wanted = args.options.command(&args.words)?;
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let identity = Identity::load(&paths.data)?;
     let (service, part) = find_part(&state, &args.target, "exec")?;
 
@@ -182,7 +182,7 @@ pub fn main(paths: &Paths, args: &ExecArgs) -> Result<(), CommandError> {
     command.args(wanted.working_dir.map(|folder| format!("--workdir={folder}")));
     command.args(wanted.user.map(|user| format!("--user={user}"))).arg(container).args(&args.words);
     let error = command.exec();
-    Err(no_client(&command, &error))
+    Err(missing_client_error(&command, &error))
 }
 
 /// Returns a `docker` or `podman` command for the engine that the daemon uses.
@@ -194,8 +194,7 @@ pub fn engine_client() -> Command {
     command
 }
 
-#[deprecated = "no_client=>missing_client_error"]
-pub fn no_client(command: &Command, error: &std::io::Error) -> CommandError {
+pub fn missing_client_error(command: &Command, error: &std::io::Error) -> CommandError {
     CommandError::new(format!("can't run `{}`: {error}", command.get_program().display()))
         .with_hint("install the engine's command line client on this radiator")
 }

@@ -2,7 +2,7 @@
 //! last difference, and its data is only read.
 
 use super::compose_project::ProjectEngine;
-use super::data_copy::{COPY_PATIENCE, CopyConnection, say, warn_of_kept, warn_of_skipped};
+use super::data_copy::{COPY_TIMEOUT, CopyConnection, print_notice, warn_of_kept, warn_of_skipped};
 use super::update::send_order;
 use crate::arguments::{refused, until_signal};
 use crate::change::apply::Consent;
@@ -58,7 +58,7 @@ pub struct ImportArgs {
 
 pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
     let name = &args.app;
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let app = waiting_app(&state, name, args.start_empty)?;
     if args.start_empty {
         return start_empty(paths, args, &state);
@@ -93,7 +93,7 @@ pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
     let undeclared = origins.undeclared_mounts(app);
     check_undeclared_mounts(args, &undeclared)?;
     for warning in &first.unlike {
-        say(&format!("warning: {name} may open its data with another version: {warning}\n"));
+        print_notice(&format!("warning: {name} may open its data with another version: {warning}\n"));
     }
 
     let old = DockerContainers {
@@ -107,7 +107,7 @@ pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
         ));
     }
     for warning in lost_connections(app, &project) {
-        say(&format!("warning: {warning}\n"));
+        print_notice(&format!("warning: {warning}\n"));
     }
     let declared = state.declared_service(name);
     crate::every_day::checks::firewall::warn_of_closed(paths, &NeededPorts::of_services(declared));
@@ -129,7 +129,7 @@ pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
     if !first.versions.is_empty() {
         send_order(paths, name, UpdateOrder::Adopt { versions: first.versions.clone() })?;
     }
-    let mut to = CopyConnection::waiting(paths, name, copy.bytes(), COPY_PATIENCE);
+    let mut to = CopyConnection::waiting(paths, name, copy.bytes(), COPY_TIMEOUT);
     let imported = import(&mut copy, &mut to, &old, &project.containers, |to| {
         wait_until_prepared(paths, name, &first, to)
     });
@@ -139,7 +139,7 @@ pub fn main(paths: &Paths, args: &ImportArgs) -> Result<(), CommandError> {
         refused(e).with_hint(format!("`thermidor import {name}` goes on where this has ended"))
     })?;
     crate::apps::data_copy::record_copied(paths, name, app, &copy);
-    say(&format!(
+    print_notice(&format!(
         "{name} has its data, and starts: `thermidor status` shows it. The old containers and their data are still \
          there; don't start them again.\n"
     ));
@@ -153,7 +153,7 @@ fn record_completed_jobs(app: &AppSpec, containers: &[ProjectContainer], copy: &
             print_line(&format!("= {job}: has completed under Compose, and does not run again"));
             copy.completed_jobs.insert(job.clone());
         } else {
-            say(&format!(
+            print_notice(&format!(
                 "warning: the job {job} has no completed container here, so it will run on the imported data\n"
             ));
         }
@@ -178,7 +178,7 @@ fn check_undeclared_mounts(args: &ImportArgs, undeclared: &[String]) -> Result<(
             CommandError::new(text).with_hint(format!("{how}; to import it without them, leave out `--yes`"))
         );
     }
-    say(&format!("warning: {text}. To bring it along, {how}\n"));
+    print_notice(&format!("warning: {text}. To bring it along, {how}\n"));
     Ok(())
 }
 
@@ -282,9 +282,9 @@ fn start_empty(paths: &Paths, args: &ImportArgs, state: &State) -> Result<(), Co
     }
     let mut copy =
         DataCopy::of(Vec::new(), awaited.into_keys().map(str::to_owned).collect()).map_err(refused)?;
-    let mut to = CopyConnection::waiting(paths, name, copy.bytes(), COPY_PATIENCE);
+    let mut to = CopyConnection::waiting(paths, name, copy.bytes(), COPY_TIMEOUT);
     copy.at_rest(&mut to)?;
-    say(&format!("{name} starts without that data: `thermidor status` shows it.\n"));
+    print_notice(&format!("{name} starts without that data: `thermidor status` shows it.\n"));
     Ok(())
 }
 
@@ -299,7 +299,7 @@ fn wait_until_prepared(
         return Ok(());
     }
     let request = request::Update(Prepared { service: name.clone(), versions: first.versions.clone() });
-    while let Some(reason) = client::ask(paths, request.clone()).unwrap_or_else(|e| Some(e.text)) {
+    while let Some(reason) = client::call(paths, request.clone()).unwrap_or_else(|e| Some(e.text)) {
         to.wait(&CopyInterrupted(reason))?;
     }
     Ok(())
@@ -312,7 +312,10 @@ fn import(
     containers: &[ProjectContainer],
     wait_until_prepared: impl FnOnce(&mut CopyConnection<'_>) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    say(&format!("Copying {}. The project is not touched until that is done.\n", bytes(copy.bytes())));
+    print_notice(&format!(
+        "Copying {}. The project is not touched until that is done.\n",
+        bytes(copy.bytes())
+    ));
     to.require_room_for(copy);
     let began = Instant::now();
     copy.in_use(to)?;
@@ -334,15 +337,17 @@ fn import(
         "the project's containers were replaced by others with other volumes or images"
     );
 
-    to.patience = STOPPED_TIMEOUT;
+    to.timeout = STOPPED_TIMEOUT;
     old.cancel_at_signals(&to.is_cancelled)?;
-    say("Stopping the project. Everything is checked, and only the difference is copied.\n");
+    print_notice("Stopping the project. Everything is checked, and only the difference is copied.\n");
     take_over(copy, to, old, &stop_order(old.app, now))?;
 
     // The networks are removed only now, because the old containers can't start without them.
     for network in networks {
         if let Err(e) = old.engine.runtime.block_on(old.engine.engine.remove_project_network(&network)) {
-            say(&format!("warning: {e}. The app can't start here before `docker network rm {network}`\n"));
+            print_notice(&format!(
+                "warning: {e}. The app can't start here before `docker network rm {network}`\n"
+            ));
         }
     }
     Ok(())
@@ -394,7 +399,7 @@ impl OldContainers for DockerContainers<'_> {
     }
 
     fn stop(&self, container: &ProjectContainer) -> anyhow::Result<()> {
-        say(&format!("  {} has {} s to stop\n", container.name, container.stop_grace_s));
+        print_notice(&format!("  {} has {} s to stop\n", container.name, container.stop_grace_s));
         Ok(self.engine.runtime.block_on(self.engine.engine.stop_project_container(container))?)
     }
 
@@ -404,7 +409,7 @@ impl OldContainers for DockerContainers<'_> {
 
     fn keep_stopped(&self, container: &ProjectContainer) {
         if let Err(e) = self.engine.runtime.block_on(self.engine.engine.turn_restart_off(container)) {
-            say(&format!(
+            print_notice(&format!(
                 "warning: {e}: remove it with `docker rm {}`, or it may start again\n",
                 container.name
             ));

@@ -44,8 +44,8 @@ impl ServiceOrPart {
     fn progress(&self, home: &HomeStatus, stopped: bool) -> Progress {
         let service = self.service.as_str();
         match &self.part {
-            Some(part) => outcome::part_follows(home, service, part, stopped),
-            None if stopped => outcome::is_stopped(home, service),
+            Some(part) => outcome::part_progress(home, service, part, stopped),
+            None if stopped => outcome::stop_progress(home, service),
             None => outcome::runs(home, service, None),
         }
     }
@@ -90,7 +90,7 @@ pub struct MoveArgs {
 pub fn move_service(paths: &Paths, args: MoveArgs) -> Result<(), CommandError> {
     let MoveArgs { service, radiator, yes, wait } = args;
     let left_behind: Vec<String> =
-        client::ask(paths, request::LeftByMove { service: service.clone(), radiator: radiator.clone() })?;
+        client::call(paths, request::LeftByMove { service: service.clone(), radiator: radiator.clone() })?;
     left_behind.iter().for_each(|sentence| eprintln!("warning: {sentence}"));
     if !left_behind.is_empty() && !yes {
         let hint =
@@ -98,7 +98,7 @@ pub fn move_service(paths: &Paths, args: MoveArgs) -> Result<(), CommandError> {
         ensure_confirmed(&format!("Move {service} anyway?"), Some(hint))?;
     }
 
-    client::ask(paths, request::Move { service: service.clone(), radiator: radiator.clone() })?;
+    client::call(paths, request::Move { service: service.clone(), radiator: radiator.clone() })?;
     let moving = format!("{service} is moving to {radiator}; `thermidor status` shows when it runs there.");
     wait.only_if_watched()
         .until(paths, &moving, |home| outcome::runs(home, service.as_str(), Some(radiator.as_str())))
@@ -120,14 +120,14 @@ pub fn main(paths: &Paths, verb: ServiceVerb) -> Result<(), CommandError> {
             wait.only_if_watched().until(paths, &message, |home| name.progress(home, false))?;
         }
         ServiceVerb::Restart(ServiceArgs { name, wait }) => {
-            confirm_restart(&client::ask(paths, request::Status)?, &name)?;
+            confirm_restart(&client::call(paths, request::Status)?, &name)?;
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.map_err(refused)?.block_on(restart(paths, &name))?;
             wait.only_if_watched()
                 .until(paths, &starting_message(&name), |home| name.progress(home, false))?;
         }
         ServiceVerb::AcceptFolders { name } => {
-            let changes: Vec<String> = client::ask(paths, request::AcceptFolders { app: name.clone() })?;
+            let changes: Vec<String> = client::call(paths, request::AcceptFolders { app: name.clone() })?;
             if changes.is_empty() {
                 eprintln!(
                     "Nothing changes: the folders of {name} on this radiator are as the home knows them."
@@ -148,8 +148,8 @@ fn set_stopped(paths: &Paths, name: &ServiceOrPart, stopped: bool) -> Result<(),
 
     let ServiceOrPart { service, part } = name.clone();
     match part {
-        Some(part) => client::ask(paths, request::SetPartStopped { app: service, part, stopped }).map(drop),
-        None => client::ask(paths, request::SetStopped { service, stopped }).map(drop),
+        Some(part) => client::call(paths, request::SetPartStopped { app: service, part, stopped }).map(drop),
+        None => client::call(paths, request::SetStopped { service, stopped }).map(drop),
     }
 }
 
@@ -167,7 +167,7 @@ fn confirm_restart(home: &HomeStatus, name: &ServiceOrPart) -> Result<(), Comman
 
 /// Returns the reason why a running service could not start again at once, if there is one.
 fn would_wait(home: &HomeStatus, service: &ServiceName) -> Option<String> {
-    let line = outcome::line(home, service.as_str())?;
+    let line = outcome::service_line(home, service.as_str())?;
     (matches!(line.state, ServiceState::Runs | ServiceState::Sick) && line.ready.is_empty()).then(|| {
         format!("no radiator is ready to start {service} again: `thermidor explain {service}` says why")
     })
@@ -175,12 +175,12 @@ fn would_wait(home: &HomeStatus, service: &ServiceName) -> Option<String> {
 
 /// Returns the message for a service that nobody has stopped, or `None` if it is stopped or that is unknown.
 fn needless_start_message(paths: &Paths, service: &ServiceName) -> Option<String> {
-    let state: State = client::ask(paths, request::State).ok()?;
+    let state: State = client::call(paths, request::State).ok()?;
     if state.overrides.stopped.contains(service) || !state.stopped_parts(service).is_empty() {
         return None;
     }
 
-    let home: HomeStatus = client::ask(paths, request::Status).ok()?;
+    let home: HomeStatus = client::call(paths, request::Status).ok()?;
     let line = home.services.into_iter().find(|line| line.name == service.as_str());
     Some(match line.filter(|line| line.state == ServiceState::Runs).and_then(|line| line.active) {
         Some(radiator) => format!("{service} is already running on {radiator}."),
@@ -213,14 +213,14 @@ async fn restart(paths: &Paths, service: &ServiceOrPart) -> Result<(), CommandEr
 
 /// Makes the completed jobs run again, which a stop and a start alone would skip.
 fn repeat_jobs(paths: &Paths, name: &ServiceOrPart) -> Result<(), CommandError> {
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let recorded = state.declared_service(&name.service).into_iter().flat_map(|spec| spec.recorded_jobs());
     let jobs: Vec<String> =
         recorded.filter(|job| name.part.as_ref().is_none_or(|part| part == job)).collect();
     if jobs.is_empty() && !state.completed_services.contains(&name.service) {
         return Ok(());
     }
-    client::ask(paths, request::RepeatJobs { app: name.service.clone(), jobs }).map(drop)
+    client::call(paths, request::RepeatJobs { app: name.service.clone(), jobs }).map(drop)
 }
 
 /// Waits until the service or part has stopped, or until somebody else has started it again.
@@ -229,13 +229,13 @@ async fn wait_until_stopped(paths: &Paths, name: &ServiceOrPart) -> Result<(), C
     // This radiator may learn of the stop a moment after the leader.
     let mut has_seen_request = false;
     loop {
-        let state: State = client::ask(paths, request::State)?;
+        let state: State = client::call(paths, request::State)?;
         let is_stop_requested = state.overrides.stopped.contains(service)
             || part.as_ref().is_some_and(|part| state.stopped_parts(service).contains(part));
         has_seen_request |= is_stop_requested;
 
         let has_stopped =
-            matches!(name.progress(&client::ask(paths, request::Status)?, true), Progress::Done(_));
+            matches!(name.progress(&client::call(paths, request::Status)?, true), Progress::Done(_));
         if has_seen_request && (has_stopped || !is_stop_requested) {
             return Ok(());
         }

@@ -13,7 +13,7 @@ use thermidor_api::{CommandError, client, request};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_model::app_data::needs_import;
-use thermidor_model::update::{UPDATE_LIMIT_MAX_S, UpdateOrder, UpdateWish};
+use thermidor_model::update::{UPDATE_LIMIT_MAX_S, UpdateOptions, UpdateOrder};
 use thermidor_model::way_back::WayBack;
 use thermidor_model::{ServiceName, State};
 
@@ -87,10 +87,12 @@ pub fn main(paths: &Paths, args: &UpdateArgs) -> Result<(), CommandError> {
     let mut ends = Vec::new();
     let done = match args.app.clone() {
         Some(service) if args.undo => undo(paths, &service, args.yes, &mut ends),
-        Some(service) if args.cancel => client::ask(paths, request::Update(Cancel { service })).map(|line| {
-            eprintln!("{}.", line.text);
-            ends.push(line);
-        }),
+        Some(service) if args.cancel => {
+            client::call(paths, request::Update(Cancel { service })).map(|line| {
+                eprintln!("{}.", line.text);
+                ends.push(line);
+            })
+        }
         _ => {
             let limits = args.limits.seconds()?;
             let check = Check { service: args.app.clone(), skips_backup: args.limits.no_backup };
@@ -178,8 +180,8 @@ fn update_all(
     }
 
     for UpdateOffer { service, changes, .. } in due {
-        let wish = UpdateWish { changes: changes.clone(), wait_s, timeout_s };
-        let begun = client::ask(paths, request::Update(Begin { service: service.clone(), wish }))?;
+        let wish = UpdateOptions { changes: changes.clone(), wait_s, timeout_s };
+        let begun = client::call(paths, request::Update(Begin { service: service.clone(), wish }))?;
         if args.limits.no_backup {
             send_order(paths, service, UpdateOrder::SkipBackup)?;
         }
@@ -204,7 +206,7 @@ fn undo(
     ends: &mut Vec<UpdateLine>,
 ) -> Result<(), CommandError> {
     // Nobody is asked about what is refused anyway.
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let way = state.updates.get(service).and_then(|update| update.way_back(unix_ms()));
     if matches!(way, Some(WayBack::Backup(_))) {
         restore::mention_undecided(&state, service);
@@ -227,7 +229,7 @@ fn undo(
     let mut end = follow_order(paths, service, begun)?;
     if end.as_ref().is_some_and(|line| line.state == UpdateState::GoingBack) {
         restore::follow_whole(paths, service, &state)?;
-        end = client::ask(paths, request::Update(Show { service: service.clone() }))?;
+        end = client::call(paths, request::Update(Show { service: service.clone() }))?;
     }
 
     let has_failed = end.as_ref().is_some_and(|line| !line.has_gone_back());
@@ -255,7 +257,7 @@ pub fn send_order(
     service: &ServiceName,
     order: UpdateOrder,
 ) -> Result<Option<UpdateLine>, CommandError> {
-    client::ask(paths, request::Update(Order { service: service.clone(), order }))
+    client::call(paths, request::Update(Order { service: service.clone(), order }))
 }
 
 /// Follows the update that [`send_order`] has returned. Returns `None` if the update waits for another command.
@@ -266,7 +268,7 @@ pub fn follow_order(
 ) -> Result<Option<UpdateLine>, CommandError> {
     let line =
         line.ok_or_else(|| CommandError::new(format!("the update of {service} is no longer known")))?;
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     if state.overrides.stopped.contains(service) {
         eprintln!("{}. This goes on after `thermidor service start {service}`.", line.text);
     } else if needs_import(&state.awaited_contents(service)) {
@@ -283,7 +285,7 @@ fn follow(paths: &Paths, service: &ServiceName, mut line: UpdateLine) -> Result<
     let mut last_response = Instant::now();
     while !line.over {
         std::thread::sleep(POLL_INTERVAL);
-        match client::ask(paths, request::Update(Show { service: service.clone() })) {
+        match client::call(paths, request::Update(Show { service: service.clone() })) {
             Ok(Some(now)) if now.number == line.number => {
                 if now.text != line.text {
                     eprintln!("{}.", now.text);

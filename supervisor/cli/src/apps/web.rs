@@ -50,8 +50,8 @@ struct SiteReport {
     #[serde(skip)]
     is_kept: bool,
     certificate: Option<SiteCertificate>,
-    #[deprecated = "trouble=>problem"]
-    trouble: Option<String>,
+    #[serde(rename = "trouble")]
+    problem: Option<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -71,7 +71,7 @@ pub fn main(paths: &Paths, format: Format) -> Result<(), CommandError> {
 }
 
 fn report(paths: &Paths) -> Result<WebReport, CommandError> {
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let mut report = WebReport { version: VERSION, ..WebReport::default() };
     let Some(home) = state.spec() else { return Ok(report) };
 
@@ -110,7 +110,7 @@ fn report(paths: &Paths) -> Result<WebReport, CommandError> {
     let handshakes = names.iter().map(|(_, name)| certificate(address, name, HANDSHAKE_TIMEOUT));
     let shown = runtime()?.block_on(futures::future::join_all(handshakes));
     for ((service, name), shown) in names.iter().zip(shown) {
-        let trouble = match &shown {
+        let problem = match &shown {
             Ok(shown) => fault(shown.as_ref(), unix_ms()),
             Err(e) => Some(format!("does not answer ({e})")),
         };
@@ -121,7 +121,7 @@ fn report(paths: &Paths) -> Result<WebReport, CommandError> {
             is_for_lan_only: settings.is_for_lan_only(name),
             is_kept: kept.iter().any(|site| site.name == *name),
             certificate: shown.ok().flatten(),
-            trouble,
+            problem,
         });
     }
 
@@ -131,7 +131,7 @@ fn report(paths: &Paths) -> Result<WebReport, CommandError> {
 }
 
 fn root(paths: &Paths) -> Result<Option<RootReport>, CommandError> {
-    let pem: Option<String> = client::ask(paths, request::WebAuthority)?;
+    let pem: Option<String> = client::call(paths, request::WebAuthority)?;
     let root = pem.as_deref().map(WebRoot::read).transpose().map_err(refused)?;
     Ok(root.map(|root| RootReport { name: root.name, fingerprint: root.fingerprint, pem: root.pem }))
 }
@@ -150,7 +150,7 @@ fn site_lines(report: &WebReport) -> Vec<String> {
     let port = if https == WEB_HTTPS { String::new() } else { format!(":{https}") };
     let mut lines = Vec::new();
     for site in &report.sites {
-        let state = match (&site.trouble, &site.certificate) {
+        let state = match (&site.problem, &site.certificate) {
             (None, Some(shown)) => {
                 format!("certificate of {} until {}", shown.issuer, local_time(shown.ends_ms))
             }
@@ -241,7 +241,7 @@ mod tests {
             is_for_lan_only: signed_at_home,
             is_kept: false,
             certificate: None,
-            trouble: fault(None, 0),
+            problem: fault(None, 0),
         };
         let report = WebReport {
             version: VERSION,

@@ -45,7 +45,7 @@ pub enum KitFormat {
 pub fn main(paths: &Paths, verb: &KitCommand) -> Result<(), CommandError> {
     match verb {
         KitCommand::Print { form } => {
-            let kit: KitPrint = client::ask(paths, request::PrintKit)?;
+            let kit: KitPrint = client::call(paths, request::PrintKit)?;
             match form {
                 KitFormat::Page => write_output(kit.page.as_bytes()),
                 KitFormat::Words => print_line(&kit.words.join(" ")),
@@ -58,7 +58,7 @@ pub fn main(paths: &Paths, verb: &KitCommand) -> Result<(), CommandError> {
         }
         KitCommand::Split(args) => split(paths, args),
         KitCommand::Show(output) => {
-            let home: HomeStatus = client::ask(paths, request::Status)?;
+            let home: HomeStatus = client::call(paths, request::Status)?;
             let Some(kit) = home.kit else {
                 return Err(CommandError::new("there is no recovery kit yet")
                     .with_hint("`thermidor kit print` creates one"));
@@ -77,7 +77,7 @@ pub fn main(paths: &Paths, verb: &KitCommand) -> Result<(), CommandError> {
 }
 
 fn replace(paths: &Paths, yes: bool) -> Result<(), CommandError> {
-    let home: HomeStatus = client::ask(paths, request::Status)?;
+    let home: HomeStatus = client::call(paths, request::Status)?;
     let Some(kit) = home.kit else {
         return Err(CommandError::new("there is no recovery kit to replace")
             .with_hint("`thermidor kit print` creates one"));
@@ -101,7 +101,7 @@ fn replace(paths: &Paths, yes: bool) -> Result<(), CommandError> {
         ensure_confirmed("Replace the recovery kit?", Some(hint))?;
     }
 
-    let done: KitReplaced = client::ask(paths, request::ReplaceKit)?;
+    let done: KitReplaced = client::call(paths, request::ReplaceKit)?;
     eprintln!("The recovery kit was replaced. Print it now with `thermidor kit print`.");
     done.waits.iter().for_each(|line| eprintln!("{}", unconfirmed_kit_text(line)));
     Ok(())
@@ -151,7 +151,7 @@ fn split(paths: &Paths, args: &SplitArgs) -> Result<(), CommandError> {
         prepare_folder(dir)?;
     }
     let request = request::SplitKit { among: args.among.clone(), needed: args.needed };
-    let shares: KitShares = client::ask(paths, request)?;
+    let shares: KitShares = client::call(paths, request)?;
     let pages = &shares.pages;
 
     match &args.to {

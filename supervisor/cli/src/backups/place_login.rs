@@ -19,8 +19,7 @@ pub struct PlaceLogin {
 
 impl PlaceLogin {
     /// Asks a person to trust the server, and for the password if the address needs one.
-    #[deprecated = "asked=>ask_for"]
-    pub fn asked(address: PlaceAddress, consent: ServerConsent<'_>) -> Result<Self, CommandError> {
+    pub fn ask_for(address: PlaceAddress, consent: ServerConsent<'_>) -> Result<Self, CommandError> {
         let mut place = BackupPlaceSpec::at(address.clone());
         if let PlaceKind::Sftp { host, port, .. } = address.kind() {
             place.host_keys = scan_host_keys(host, *port)?;
@@ -53,8 +52,7 @@ impl PlaceLogin {
 
 /// Returns a known place with the keys or the certificate that its server shows now. If those have changed, a
 /// person has to agree. A server that can't be reached keeps what it has.
-#[deprecated = "trusted_anew=>renew_trust"]
-pub fn trusted_anew(
+pub fn renew_trust(
     known: &BackupPlaceSpec,
     consent: ServerConsent<'_>,
 ) -> Result<BackupPlaceSpec, CommandError> {

@@ -31,9 +31,11 @@ pub fn keeps_versions(paths: &Paths, state: &State, name: &HomeName) -> Option<b
 }
 
 /// Returns the places at which a deletion may not be for good, each with a sentence that says so.
-#[deprecated = "versioned=>versioned_places"]
-pub fn versioned<'a>(paths: &Paths, places: &[&'a str]) -> Result<Vec<(&'a str, String)>, CommandError> {
-    let state: State = client::ask(paths, request::State)?;
+pub fn versioned_places<'a>(
+    paths: &Paths,
+    places: &[&'a str],
+) -> Result<Vec<(&'a str, String)>, CommandError> {
+    let state: State = client::call(paths, request::State)?;
     let note = |place: &&'a str| match keeps_versions(paths, &state, &HomeName::new(*place).ok()?) {
         Some(false) => None,
         Some(true) => Some((*place, format!("{place} {KEEPS_VERSIONS}"))),
@@ -53,7 +55,7 @@ pub fn conclude(
     failed: &[(Subject, HomeName)],
     is_place_named: bool,
 ) -> Result<(), CommandError> {
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let mut away = Vec::new();
     let mut hint = None;
     for (subject, name) in failed {

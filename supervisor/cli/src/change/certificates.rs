@@ -9,7 +9,7 @@ use thermidor_host::paths::Paths;
 use thermidor_model::spec::{CertificateSpec, HomeSpec, MailSpec, RecipeSpec};
 use thermidor_model::state::State;
 use thermidor_services::recipe::certificate;
-use thermidor_yaml::{CERTIFICATE_KEYS, SpecErrors};
+use thermidor_yaml::{CERTIFICATE_KEY_PREFIX, SpecErrors};
 use zeroize::Zeroizing;
 
 /// Private keys, by the name of the secret that will hold them.
@@ -65,16 +65,16 @@ pub fn read_keys(file: &Path, text: &str, spec: &HomeSpec) -> Result<PrivateKeys
 pub fn seal(paths: &Paths, keys: &PrivateKeys) -> Result<(), CommandError> {
     for (name, key) in keys {
         let value = Some(key.as_str().to_owned());
-        client::ask(paths, request::SetSecret { name: name.clone(), value })?;
+        client::call(paths, request::SetSecret { name: name.clone(), value })?;
     }
     Ok(())
 }
 
 /// Deletes the keys of certificates that are no longer in home.yaml.
 pub fn delete_unused(paths: &Paths, before: &State, keys: &PrivateKeys) -> Result<(), CommandError> {
-    let old = before.secrets.keys().filter(|name| name.starts_with(CERTIFICATE_KEYS));
+    let old = before.secrets.keys().filter(|name| name.starts_with(CERTIFICATE_KEY_PREFIX));
     for name in old.filter(|name| !keys.contains_key(*name)) {
-        client::ask(paths, request::SetSecret { name: name.clone(), value: None })?;
+        client::call(paths, request::SetSecret { name: name.clone(), value: None })?;
     }
     Ok(())
 }
@@ -108,7 +108,7 @@ mod tests {
         let spec = spec(dir.path(), &yaml);
         let keys = read_keys(&dir.path().join("home.yaml"), &yaml, &spec).unwrap();
         let (name, key) = keys.first_key_value().unwrap();
-        assert!(name.starts_with(CERTIFICATE_KEYS) && key.contains("PRIVATE KEY"), "{name}");
+        assert!(name.starts_with(CERTIFICATE_KEY_PREFIX) && key.contains("PRIVATE KEY"), "{name}");
 
         let declared = serde_json::to_string(&spec).unwrap();
         assert!(!declared.contains("PRIVATE KEY") && declared.contains(chain.lines().nth(1).unwrap()));

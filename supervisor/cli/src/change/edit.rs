@@ -4,7 +4,7 @@ use crate::arguments::refused;
 use crate::backups::backup::unusable_names;
 use crate::change::add::draft::Draft;
 use crate::change::add::home_file::HomeFile;
-use crate::change::apply::{self, Consent, STALE};
+use crate::change::apply::{self, Consent, STALE_MESSAGE};
 use crate::change::home_yaml::local_files::LocalFiles;
 use crate::change::home_yaml::{self, HomeCopy};
 use crate::console::outcome::Wait;
@@ -36,7 +36,7 @@ pub struct EditArgs {
 }
 
 pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let declared = home_yaml::declared(&state)?;
     home_yaml::ensure_no_witness(paths)?;
 
@@ -62,7 +62,7 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
         files.catch_up()?;
         let borrowed = files.borrow(|_| true)?;
         let mut proposal = apply::Proposal::of(paths, &file, text, args.keep_overrides)?;
-        proposal.note_borrowed(&borrowed);
+        proposal.record_borrowed(&borrowed);
         Ok(proposal)
     };
 
@@ -91,7 +91,9 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
         };
 
         let message = match propose(text) {
-            Ok(proposal) if proposal.revision() != declared.revision => break CommandError::new(STALE),
+            Ok(proposal) if proposal.revision() != declared.revision => {
+                break CommandError::new(STALE_MESSAGE);
+            }
             Ok(mut proposal) => {
                 proposal.keep_folder();
                 let mut is_applied = false;
@@ -131,8 +133,7 @@ pub fn main(paths: &Paths, args: &EditArgs) -> Result<(), CommandError> {
     Err(error.with_hint(format!("your text is in {} until this machine restarts", path.display())))
 }
 
-#[deprecated = "elsewhere=>terminal_only_error"]
-pub fn elsewhere(text: &str) -> CommandError {
+pub fn terminal_only_error(text: &str) -> CommandError {
     CommandError::new(text).with_hint("run `thermidor edit` on a radiator")
 }
 
@@ -140,11 +141,13 @@ pub fn elsewhere(text: &str) -> CommandError {
 pub fn from_page(paths: &Paths, revision: u64, typed: &str, is_final: bool) -> Result<(), CommandError> {
     change_for_page(paths, is_final, takes_something_away, |declared| {
         if declared.revision != revision {
-            return Err(CommandError::new(STALE).with_hint("copy your changes, and open the editor again"));
+            return Err(
+                CommandError::new(STALE_MESSAGE).with_hint("copy your changes, and open the editor again")
+            );
         }
         edited_on_page(&declared.text, typed).map_err(|refusal| match refusal {
             EditRefusal::Unreadable { .. } => CommandError::new(refusal.to_string()),
-            _ => elsewhere(&refusal.to_string()),
+            _ => terminal_only_error(&refusal.to_string()),
         })
     })
 }
@@ -160,8 +163,9 @@ pub fn set_schedule(
         if present.is_some_and(|present| present != comfort && schedule_revision(present) != revision) {
             return Err(Refusal::from(PageRefusal::ScheduleHasChanged(radiator.clone())).into());
         }
-        with_comfort(&declared.text, radiator.as_str(), comfort)
-            .ok_or_else(|| elsewhere(&format!("{radiator} has no `comfort:` of its own in home.yaml")))
+        with_comfort(&declared.text, radiator.as_str(), comfort).ok_or_else(|| {
+            terminal_only_error(&format!("{radiator} has no `comfort:` of its own in home.yaml"))
+        })
     })
 }
 
@@ -180,8 +184,9 @@ pub fn remove_app(paths: &Paths, name: &ServiceName, is_final: bool) -> Result<(
         if app.is_none_or(|app| app.is_folder) {
             return Err(Problem::new(ProblemCode::UnknownName, format!("the home has no app {name}")).into());
         }
-        without_app(&declared.text, name.as_str())
-            .ok_or_else(|| elsewhere(&format!("other lines of home.yaml depend on those of {name}")))
+        without_app(&declared.text, name.as_str()).ok_or_else(|| {
+            terminal_only_error(&format!("other lines of home.yaml depend on those of {name}"))
+        })
     })
 }
 
@@ -193,13 +198,13 @@ pub fn change_for_page(
     is_refused: impl Fn(&Change) -> bool,
     new_text: impl FnOnce(&Declared) -> Result<String, CommandError>,
 ) -> Result<(), CommandError> {
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let declared = home_yaml::declared(&state)?;
     let text = new_text(declared)?;
 
     let home_copy = HomeCopy::of(paths, &state)?;
     let (_scratch, file) = home_copy.enter("run `thermidor edit` on a radiator")?;
-    apply::without_excerpts(&file, &text)?;
+    apply::validate_briefly(&file, &text)?;
     ensure_places_take_backups(&state, &declared.spec, &apply::validate(&file, &text)?.0)?;
 
     let own = if is_final { home_copy.own_file()? } else { None };
@@ -207,7 +212,7 @@ pub fn change_for_page(
     let mut proposal = apply::Proposal::of(paths, &file, text.clone(), true)?;
     proposal.ensure_revision(declared.revision)?;
     if let Some(change) = proposal.difference.changes.iter().find(|change| is_refused(change)) {
-        return Err(elsewhere(&format!("the page may not make this change: {change}")));
+        return Err(terminal_only_error(&format!("the page may not make this change: {change}")));
     }
 
     proposal.keep_folder();
@@ -218,7 +223,7 @@ pub fn change_for_page(
         }
         if let Some(file) = &own {
             LocalFiles::of(&home_copy, file)?.catch_up()?;
-            home_yaml::note_applied(paths, file, &text);
+            home_yaml::record_applied(paths, file, &text);
         }
         Ok(())
     };

@@ -114,7 +114,7 @@ fn check_project(folder: &Path, compose: &str, lines: &[String]) -> Result<(), C
             );
             // `validate` would print the other errors again.
             let is_enough = |line: &String| {
-                apply::without_excerpts(&file, &text_with(&[lines, std::slice::from_ref(line)].concat()))
+                apply::validate_briefly(&file, &text_with(&[lines, std::slice::from_ref(line)].concat()))
                     .is_ok()
             };
             let Some(line) = [AUTO_UPDATE_LINE.to_owned(), socket].into_iter().find(is_enough) else {

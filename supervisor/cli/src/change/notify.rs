@@ -1,6 +1,6 @@
 //! `thermidor notify test`, and the web page's form for ntfy.
 
-use crate::change::edit::{change_for_page, elsewhere, takes_something_away};
+use crate::change::edit::{change_for_page, takes_something_away, terminal_only_error};
 use crate::change::home_yaml;
 use crate::every_day::checks::{print_obstacle, print_step};
 use clap::Subcommand;
@@ -9,7 +9,7 @@ use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::State;
 use thermidor_model::spec::PAGE_NTFY_SECRET;
-use thermidor_yaml::{Entry, NewKey, extended, with_keys};
+use thermidor_yaml::{Entry, NewKey, with_entries, with_keys};
 
 #[derive(Debug, Subcommand)]
 pub enum NotifyCommand {
@@ -38,17 +38,20 @@ pub fn main(paths: &Paths, NotifyCommand::Test: NotifyCommand) -> Result<(), Com
 
 /// Stores an ntfy topic once it has accepted a test message. Nothing that was typed gets into home.yaml.
 pub fn set_ntfy(paths: &Paths, url: String, token: Option<String>) -> Result<(), CommandError> {
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let present = home_yaml::declared(&state)?.spec.notify.as_ref().and_then(|notify| notify.ntfy.as_ref());
     if present.is_some_and(|ntfy| !ntfy.is_from_page()) {
-        return Err(elsewhere("home.yaml names a topic of its own, which the page may not replace"));
+        return Err(terminal_only_error(
+            "home.yaml names a topic of its own, which the page may not replace",
+        ));
     }
 
     let url = client::wait_for(paths, request::TryNtfy { url, token })?;
-    client::ask(paths, request::SetSecret { name: PAGE_NTFY_SECRET.to_owned(), value: Some(url) })?;
+    client::call(paths, request::SetSecret { name: PAGE_NTFY_SECRET.to_owned(), value: Some(url) })?;
     if present.is_none() {
         change_for_page(paths, true, takes_something_away, |declared| {
-            with_ntfy(&declared.text).ok_or_else(|| elsewhere("the page can't add to this form of `notify:`"))
+            with_ntfy(&declared.text)
+                .ok_or_else(|| terminal_only_error("the page can't add to this form of `notify:`"))
         })?;
     }
 
@@ -59,7 +62,7 @@ pub fn set_ntfy(paths: &Paths, url: String, token: Option<String>) -> Result<(),
 fn with_ntfy(text: &str) -> Option<String> {
     let key = NewKey { key: "ntfy".into(), value: format!("secret:{PAGE_NTFY_SECRET}"), comment: "" };
     let section = Entry { section: "notify", lines: vec![key.line()] };
-    with_keys(text, &["notify"], &[key]).or_else(|| Some(extended(text, &[section])?.0))
+    with_keys(text, &["notify"], &[key]).or_else(|| Some(with_entries(text, &[section])?.0))
 }
 
 #[cfg(test)]

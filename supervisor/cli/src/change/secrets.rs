@@ -8,12 +8,12 @@ use thermidor_model::{ServiceName, State};
 
 pub fn set(paths: &Paths, name: String) -> Result<(), CommandError> {
     let value = read_value(&format!("value of {name}: "))?;
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     if state.mail_services().flat_map(|(_, mail)| mail.accounts.values()).any(|own| own.password.0 == name) {
         ensure_strong_enough(&value)?;
     }
 
-    client::ask(paths, request::SetSecret { name: name.clone(), value: Some(value) })?;
+    client::call(paths, request::SetSecret { name: name.clone(), value: Some(value) })?;
     for (service, settings) in state.mail_services() {
         for (account, _) in settings.accounts.iter().filter(|(_, declared)| declared.password.0 == name) {
             print_lost_app_passwords(&state, service, account);
@@ -39,7 +39,7 @@ pub fn print_lost_app_passwords(before: &State, service: &ServiceName, account: 
 }
 
 pub fn remove(paths: &Paths, name: String, yes: bool) -> Result<(), CommandError> {
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let needs_confirmation = !yes && state.secrets.contains_key(&name);
     let users = state.spec().and_then(|spec| spec.secrets().remove(name.as_str()));
 
@@ -56,7 +56,7 @@ pub fn remove(paths: &Paths, name: String, yes: bool) -> Result<(), CommandError
         ensure_confirmed("Delete it?", Some(&format!("`thermidor secret rm {name} --yes` deletes it")))?;
     }
 
-    client::ask(paths, request::SetSecret { name: name.clone(), value: None })?;
+    client::call(paths, request::SetSecret { name: name.clone(), value: None })?;
     crate::mail::accounts::await_secret(paths, &state, &name)
 }
 

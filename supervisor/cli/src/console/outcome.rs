@@ -97,14 +97,13 @@ pub fn failed(problem: &Problem) -> Progress {
     Progress::Failed(CommandError { hint: problem.hint.clone(), ..CommandError::new(text) })
 }
 
-#[deprecated = "line=>service_line"]
-pub fn line<'a>(home: &'a HomeStatus, name: &str) -> Option<&'a ServiceLine> {
+pub fn service_line<'a>(home: &'a HomeStatus, name: &str) -> Option<&'a ServiceLine> {
     home.services.iter().find(|line| line.name == name)
 }
 
 /// The progress of a wait until a service answers, on the radiator `on` if one is given.
 pub fn runs(home: &HomeStatus, name: &str, on: Option<&str>) -> Progress {
-    let Some(line) = line(home, name) else {
+    let Some(line) = service_line(home, name) else {
         return Progress::Waiting(format!("{name} is not declared yet"));
     };
 
@@ -151,26 +150,24 @@ pub fn runs(home: &HomeStatus, name: &str, on: Option<&str>) -> Progress {
     }
 }
 
-#[deprecated = "is_stopped=>stop_progress"]
-pub fn is_stopped(home: &HomeStatus, name: &str) -> Progress {
-    match line(home, name).and_then(|line| line.active.as_ref()) {
+pub fn stop_progress(home: &HomeStatus, name: &str) -> Progress {
+    match service_line(home, name).and_then(|line| line.active.as_ref()) {
         Some(radiator) => Progress::Waiting(format!("{name} is stopping on {radiator}")),
         None => Progress::Done(format!("{name} is stopped. `thermidor start {name}` starts it again")),
     }
 }
 
 /// The progress of a wait until a part is stopped, if `stopped`, or else until it runs or has completed.
-#[deprecated = "part_follows=>part_progress"]
-pub fn part_follows(home: &HomeStatus, app: &str, part: &str, stopped: bool) -> Progress {
-    let mut parts = line(home, app).into_iter().flat_map(|line| &line.app).flat_map(|app| &app.parts);
+pub fn part_progress(home: &HomeStatus, app: &str, part: &str, stopped: bool) -> Progress {
+    let mut parts = service_line(home, app).into_iter().flat_map(|line| &line.app).flat_map(|app| &app.parts);
     let Some(report) = parts.find(|it| it.name == part).map(|it| &it.report) else {
-        return if stopped { is_stopped(home, app) } else { runs(home, app, None) };
+        return if stopped { stop_progress(home, app) } else { runs(home, app, None) };
     };
 
     let message = format!("{app}/{part} {report}");
     if report.state.is_well() && (report.state == PartState::Stopped) == stopped {
         Progress::Done(message)
-    } else if report.state.is_trouble() && !stopped {
+    } else if report.state.is_problem() && !stopped {
         Progress::Failed(
             CommandError::new(message).with_hint(format!("`thermidor logs {app}/{part}` may show why")),
         )
@@ -182,7 +179,9 @@ pub fn part_follows(home: &HomeStatus, app: &str, part: &str, stopped: bool) -> 
 /// The progress of a wait until a service answers with its present definition. Whether the old containers work says
 /// nothing about that.
 fn runs_as_declared(home: &HomeStatus, name: &str) -> Progress {
-    let Some(line) = line(home, name).filter(|line| line.outdated) else { return runs(home, name, None) };
+    let Some(line) = service_line(home, name).filter(|line| line.outdated) else {
+        return runs(home, name, None);
+    };
     let problems = merged_problems(home);
     let service = ProblemSubject::Service { name: name.to_owned() };
     if let Some(problem) =
@@ -203,7 +202,7 @@ fn runs_as_declared(home: &HomeStatus, name: &str) -> Progress {
 
 /// The progress of a wait until all these services answer, except those that a person has stopped.
 pub fn all_run(home: &HomeStatus, names: &[String]) -> Progress {
-    let is_wanted = |name: &&String| line(home, name).is_none_or(|line| !line.down_on_purpose);
+    let is_wanted = |name: &&String| service_line(home, name).is_none_or(|line| !line.down_on_purpose);
     let mut done = Vec::new();
     for name in names.iter().filter(is_wanted) {
         match runs_as_declared(home, name) {

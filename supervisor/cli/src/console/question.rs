@@ -14,7 +14,7 @@ pub fn confirmed(question: &str) -> Result<bool, CommandError> {
     if !can_ask() {
         return Ok(false);
     }
-    let line = typed_line(&format!("{question} [y/N] ")).map_err(refused)?;
+    let line = read_line(&format!("{question} [y/N] ")).map_err(refused)?;
     Ok(matches!(line.trim(), "y" | "Y" | "yes"))
 }
 
@@ -34,8 +34,7 @@ pub fn ensure_confirmed(question: &str, hint: Option<&str>) -> Result<(), Comman
 }
 
 /// Reads one line of standard input, with its line end. Only a terminal gets the prompt.
-#[deprecated = "typed_line=>read_line"]
-pub fn typed_line(prompt: &str) -> std::io::Result<String> {
+pub fn read_line(prompt: &str) -> std::io::Result<String> {
     if can_ask() {
         eprint!("{prompt}");
     }
@@ -66,7 +65,7 @@ pub fn answer<T, E: Into<CommandError>>(
     }
 
     loop {
-        let line = typed_line(&format!("{question}: ")).map_err(refused)?;
+        let line = read_line(&format!("{question}: ")).map_err(refused)?;
         if line.is_empty() {
             return Err(missing());
         }

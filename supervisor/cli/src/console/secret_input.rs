@@ -1,6 +1,6 @@
 //! Reading secrets: from the terminal or standard input, never from arguments, which every user of the machine can see.
 
-use super::question::{can_ask, typed_line};
+use super::question::{can_ask, read_line};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use std::io::{self, Read};
 use thermidor_api::CommandError;
@@ -66,7 +66,7 @@ pub fn ensure_typed_again(password: &str) -> Result<(), CommandError> {
 
 /// Reads one line, which may be empty, without showing it.
 pub fn read_hidden(prompt: &str) -> Result<String, CommandError> {
-    let read = if can_ask() { line_without_echo(prompt) } else { typed_line(prompt) };
+    let read = if can_ask() { line_without_echo(prompt) } else { read_line(prompt) };
     let line = read.map_err(|e| CommandError::new(format!("can't read standard input: {e}")))?;
     Ok(line.trim_end_matches(['\r', '\n']).to_string())
 }
@@ -82,7 +82,7 @@ fn line_without_echo(prompt: &str) -> io::Result<String> {
 
     // Echo is turned off before the prompt, because a password manager types as soon as it sees a prompt.
     tcsetattr(io::stdin(), OptionalActions::Drain, &hidden)?;
-    let line = typed_line(prompt);
+    let line = read_line(prompt);
     tcsetattr(io::stdin(), OptionalActions::Drain, &original)?;
     eprintln!();
     line

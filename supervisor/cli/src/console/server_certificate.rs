@@ -47,7 +47,7 @@ pub fn ask_to_pin(
     consent: ServerConsent<'_>,
 ) -> Result<Fingerprint, CommandError> {
     let fingerprint = Fingerprint(refused.sha256());
-    eprintln!("The certificate of {host} {}:", refused.why);
+    eprintln!("The certificate of {host} {}:", refused.reason);
     if let Some(subject) = refused.subject().filter(|subject| !subject.is_empty()) {
         eprintln!("  for      {}", subject.escape_debug());
     }

@@ -183,7 +183,7 @@ pub fn resume(paths: &Paths, kit_was_stolen: bool) -> Result<(), CommandError> {
         ));
     }
 
-    client::ask(paths, request::Resume)?;
+    client::call(paths, request::Resume)?;
     eprintln!("This home's services are starting again.");
     eprintln!(
         "The thief can read every backup at your friends. Run `thermidor kit replace`, and call your friends. A friend \

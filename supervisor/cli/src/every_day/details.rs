@@ -77,8 +77,11 @@ pub fn service(home: &HomeStatus, line: &ServiceLine, ports: &[String]) -> Strin
         lines.push(("ports", ports.join(" ")));
     }
     if let Some(app) = &line.app {
-        let parts: Vec<String> =
-            app.parts.iter().map(|part| format!("{} {}", part.name, part.report.with_ends())).collect();
+        let parts: Vec<String> = app
+            .parts
+            .iter()
+            .map(|part| format!("{} {}", part.name, part.report.text_with_exit_count()))
+            .collect();
         lines.push(("parts", or_dash(Some(&parts.join("\n")))));
         lines.extend(app.host_address.map(|ip| ("reached at", ip.to_string())));
     }

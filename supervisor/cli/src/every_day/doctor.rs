@@ -42,7 +42,7 @@ pub(crate) fn main(paths: &Paths, args: &DoctorArgs) -> Result<(), CommandError>
 }
 
 fn list_workers(paths: &Paths, format: Format) -> Result<(), CommandError> {
-    let workers = client::ask(paths, request::Workers)?;
+    let workers = client::call(paths, request::Workers)?;
     let now_ms = unix_ms();
     let header = ["WORKER", "INTERVAL", "ROUNDS", "STATE", "LAST ERROR"];
     print_rows(workers, format, header, |worker| worker_row(worker, now_ms))
@@ -69,14 +69,14 @@ fn check(paths: &Paths, format: Format) -> Result<(), CommandError> {
     findings.extend(check_member(paths, is_witness));
 
     // If the status can't be fetched, the findings already give the reason.
-    let home = client::ask(paths, request::Status).ok();
+    let home = client::call(paths, request::Status).ok();
     findings.extend(home.as_ref().and_then(|home| firewall::closed_way_out(paths, home)));
     let verdict = home.as_ref().map(|home| Verdict::in_status(home, unix_ms()));
 
     let all = Findings { version: status::VERSION, findings, verdict };
-    let failed_count = all.findings.iter().filter(|f| f.wrong.is_some()).count();
+    let failed_count = all.findings.iter().filter(|f| f.problem.is_some()).count();
     match format {
-        Format::Table => all.findings.iter().for_each(|finding| match &finding.wrong {
+        Format::Table => all.findings.iter().for_each(|finding| match &finding.problem {
             None => println!("ok  {}", finding.what),
             Some(message) => println!("!!  {}: {message}", finding.what),
         }),
@@ -106,10 +106,11 @@ fn check(paths: &Paths, format: Format) -> Result<(), CommandError> {
 fn check_member(paths: &Paths, is_witness: bool) -> Vec<Finding> {
     let port = saved_address(paths).map_or(HOME_PORT, |address| address.port());
     // If the state can't be fetched, the findings give the reason.
-    let needed =
-        client::ask(paths, request::State).ok().map(|state| NeededPorts::of_member(&state, port, is_witness));
+    let needed = client::call(paths, request::State)
+        .ok()
+        .map(|state| NeededPorts::of_member(&state, port, is_witness));
     let peers =
-        needed.as_ref().and_then(|it| checks::ask_peers(paths, &it.to_try())).unwrap_or_default().peers;
+        needed.as_ref().and_then(|it| checks::query_peers(paths, &it.to_try())).unwrap_or_default().peers;
 
     let mut findings = vec![
         Finding::new("this radiator", home(paths)),
@@ -147,7 +148,7 @@ fn home(paths: &Paths) -> Option<String> {
                 .into(),
         );
     }
-    match client::ask(paths, request::Status) {
+    match client::call(paths, request::Status) {
         Err(CommandError { text, hint: Some(hint), .. }) => Some(format!("{text}; {hint}")),
         Err(CommandError { text, .. }) => Some(text),
         Ok(home) if !home.quorum => {
@@ -209,7 +210,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let paths = Paths { data: dir.path().into(), run: dir.path().into() };
         let ingress_problem =
-            || check_member(&paths, false).into_iter().find(|f| f.what == "ingress").and_then(|f| f.wrong);
+            || check_member(&paths, false).into_iter().find(|f| f.what == "ingress").and_then(|f| f.problem);
         assert_eq!(ingress_problem(), None);
 
         let route = serde_json::json!({
@@ -225,7 +226,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let findings = check_member(&Paths::of(dir.path()), false);
         let home = findings.iter().find(|f| f.what == "this radiator").unwrap();
-        let message = home.wrong.as_ref().unwrap();
+        let message = home.problem.as_ref().unwrap();
         assert!(message.contains("thermidor init") && message.contains("thermidor join"), "{message}");
     }
 }

@@ -86,7 +86,7 @@ pub fn main(paths: &Paths, args: PageArgs) -> Result<(), CommandError> {
         Some(PageCommand::Invite { person, admin, output }) => invite(paths, person, admin, output.format),
         Some(PageCommand::Token { name, role, output }) => token(paths, name, role, output.format),
         Some(PageCommand::Ls(output)) => {
-            let list = client::ask(paths, request::PageLogins)?;
+            let list = client::call(paths, request::PageLogins)?;
             match output.format {
                 Format::Table if list.logins.is_empty() && list.links.is_empty() => {
                     eprintln!("Nobody is logged in to the page. `thermidor page` prints a link.");
@@ -100,7 +100,7 @@ pub fn main(paths: &Paths, args: PageArgs) -> Result<(), CommandError> {
             Ok(())
         }
         Some(PageCommand::Rm { who }) => {
-            let ended = client::ask(paths, request::PageRevoke { who })?;
+            let ended = client::call(paths, request::PageRevoke { who })?;
             for login in &ended.logins {
                 match &login.device {
                     Some(device) => eprintln!("{} is logged out on {device}.", login.person),
@@ -115,7 +115,7 @@ pub fn main(paths: &Paths, args: PageArgs) -> Result<(), CommandError> {
 
 fn invite(paths: &Paths, person: String, is_admin: bool, format: Format) -> Result<(), CommandError> {
     let create =
-        |role, ttl_s| client::ask(paths, request::PageInvite { person: person.clone(), role, ttl_s });
+        |role, ttl_s| client::call(paths, request::PageInvite { person: person.clone(), role, ttl_s });
     let invitation = if is_admin {
         create(PageRole::Admin, ADMIN_LINK_S)?
     } else {
@@ -215,7 +215,7 @@ fn token(paths: &Paths, name: String, role: TokenRole, format: Format) -> Result
         TokenRole::Family => PageRole::Family,
         TokenRole::Admin => PageRole::Admin,
     };
-    let invitation = client::ask(paths, request::PageToken { name, role })?;
+    let invitation = client::call(paths, request::PageToken { name, role })?;
     warn_unless_it_answers(&invitation);
 
     let plain = invitation.site.addresses.first().map(|ip| invitation.site.plain_url(*ip));

@@ -7,7 +7,7 @@ use crate::change::{edit, notify};
 use crate::mail::accounts;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
-use thermidor_api::page::action::Deed;
+use thermidor_api::page::action::PageAction;
 use thermidor_api::{CommandError, RestoreRequest};
 use thermidor_host::paths::Paths;
 use thermidor_model::restore::RestoreOptions;
@@ -22,29 +22,31 @@ pub fn main(
     rustix::process::setpriority_process(None, 0).map_err(refused)?;
 
     let result = match serde_json::from_reader(std::io::BufReader::new(&channel)).map_err(refused)? {
-        Deed::Edit { revision, text, apply } => edit::from_page(paths, revision, &text, apply),
-        Deed::SetSchedule { radiator, comfort, revision } => {
+        PageAction::Edit { revision, text, apply } => edit::from_page(paths, revision, &text, apply),
+        PageAction::SetSchedule { radiator, comfort, revision } => {
             edit::set_schedule(paths, &radiator, &comfort, &revision)
         }
-        Deed::RemoveApp { service, apply } => edit::remove_app(paths, &service, apply),
-        Deed::SearchStores { text } => store_page::search(paths, &text),
-        Deed::ShowOffer { id } => store_page::offer(paths, &id),
-        Deed::AddApp { order, apply } => store_page::add(paths, *order, apply),
-        Deed::AddMailAccount { service, account, password } => {
+        PageAction::RemoveApp { service, apply } => edit::remove_app(paths, &service, apply),
+        PageAction::SearchStores { text } => store_page::search(paths, &text),
+        PageAction::ShowOffer { id } => store_page::offer(paths, &id),
+        PageAction::AddApp { order, apply } => store_page::add(paths, *order, apply),
+        PageAction::AddMailAccount { service, account, password } => {
             accounts::add_from_page(paths, service, account, password)
         }
-        Deed::AddBackup { service, place } => backup::from_page(paths, &service, &place),
-        Deed::SetNtfy { url, token } => notify::set_ntfy(paths, url, token),
-        Deed::Restore { service, path, as_of, deleted_since } => {
+        PageAction::AddBackup { service, place } => backup::from_page(paths, &service, &place),
+        PageAction::SetNtfy { url, token } => notify::set_ntfy(paths, url, token),
+        PageAction::Restore { service, path, as_of, deleted_since } => {
             from_page::restore_part(paths, &service, &path, as_of.as_deref(), deleted_since.as_deref())
         }
-        Deed::RestoreSnapshot { service, snapshot } => {
+        PageAction::RestoreSnapshot { service, snapshot } => {
             let wish = RestoreOptions { snapshot: Some(snapshot), ..RestoreOptions::default() };
             from_page::carry_out(paths, &service, RestoreRequest::Begin { wish })
         }
-        Deed::UndoRestore { service } => from_page::carry_out(paths, &service, RestoreRequest::Undo),
-        Deed::KeepRestore { service } => from_page::carry_out(paths, &service, RestoreRequest::Keep),
-        Deed::CancelRestore { service } => from_page::carry_out(paths, &service, RestoreRequest::Cancel),
+        PageAction::UndoRestore { service } => from_page::carry_out(paths, &service, RestoreRequest::Undo),
+        PageAction::KeepRestore { service } => from_page::carry_out(paths, &service, RestoreRequest::Keep),
+        PageAction::CancelRestore { service } => {
+            from_page::carry_out(paths, &service, RestoreRequest::Cancel)
+        }
         deed => run(["thermidor".to_owned()].into_iter().chain(deed.arguments()).collect()),
     };
 
@@ -77,7 +79,7 @@ mod tests {
                 "on": true, "power_off": true, "path": "-a b", "as_of": "3d", "account": "marie", "who": "-7",
                 "snapshot": "0123abcd", "revision": 1, "text": "", "apply": false, "id": "-a", "order": { "id": "notes", "name": "-b" },
             });
-            let deed: Deed = serde_json::from_value(all).unwrap();
+            let deed: PageAction = serde_json::from_value(all).unwrap();
             assert!(!deed.command().contains("sesame"), "the events show this command");
             let parsed = Cli::try_parse_from(["thermidor".to_owned()].into_iter().chain(deed.arguments()));
             assert!(parsed.is_ok(), "{}: {}", deed.command(), parsed.unwrap_err());

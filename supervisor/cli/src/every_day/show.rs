@@ -37,7 +37,7 @@ pub fn require_quorum(home: &HomeStatus) -> Result<(), CommandError> {
 }
 
 pub fn home(paths: &Paths) -> Result<HomeStatus, CommandError> {
-    client::ask(paths, request::Status)
+    client::call(paths, request::Status)
 }
 
 /// Returns what the services use, or nothing without a majority, because nobody then knows where they run. An error
@@ -46,7 +46,7 @@ pub fn usage(paths: &Paths, home: &HomeStatus) -> HomeUsage {
     if !home.quorum {
         return HomeUsage::default();
     }
-    client::ask(paths, request::Usage).unwrap_or_else(|error| {
+    client::call(paths, request::Usage).unwrap_or_else(|error| {
         eprintln!("warning: what the services use is not known: {}", error.text);
         HomeUsage::default()
     })
@@ -154,7 +154,9 @@ fn part_table(lines: &[ServiceLine]) -> Option<String> {
     let mut rows = Vec::new();
     for service in lines {
         let parts = service.app.iter().flat_map(|app| &app.parts);
-        rows.extend(parts.map(|part| [format!("{}/{}", service.name, part.name), part.report.with_ends()]));
+        rows.extend(
+            parts.map(|part| [format!("{}/{}", service.name, part.name), part.report.text_with_exit_count()]),
+        );
     }
     (!rows.is_empty()).then(|| table(["PART", "STATE"], rows))
 }
@@ -245,7 +247,7 @@ pub fn services(paths: &Paths, name: Option<&str>, format: Format) -> Result<(),
     let lines = pick(home.services.clone(), name, |s| &s.name, "service")?;
     let declared = match (name, format) {
         (Some(name), Format::Table) => {
-            AppFacts::of_home(&client::ask(paths, request::State)?, unix_ms()).remove(name)
+            AppFacts::of_home(&client::call(paths, request::State)?, unix_ms()).remove(name)
         }
         _ => None,
     };
@@ -276,12 +278,12 @@ pub fn volumes(paths: &Paths, name: Option<&str>, format: Format) -> Result<(), 
 }
 
 pub fn secrets(paths: &Paths, format: Format) -> Result<(), CommandError> {
-    let names: Vec<String> = client::ask(paths, request::Secrets)?;
+    let names: Vec<String> = client::call(paths, request::Secrets)?;
     print_rows(names, format, ["SECRET"], |name| [name])
 }
 
 pub fn explain(paths: &Paths, service: ServiceName, format: Format) -> Result<(), CommandError> {
-    let explained: Explanation = client::ask(paths, request::Explain { service })?;
+    let explained: Explanation = client::call(paths, request::Explain { service })?;
     if format != Format::Table {
         return print(&explained, format);
     }

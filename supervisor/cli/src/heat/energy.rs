@@ -25,7 +25,7 @@ pub fn main(paths: &Paths, args: &EnergyArgs) -> Result<(), CommandError> {
     let month = args
         .month
         .map(|given| given.unwrap_or_else(|| CalendarMonth::of(thermidor_host::time_zone::now().date())));
-    let report: EnergyReport = client::ask(paths, request::Energy { month })?;
+    let report: EnergyReport = client::call(paths, request::Energy { month })?;
     match args.output.format {
         Format::Table => print_line(&text(&report)),
         format => print(&report, format)?,
@@ -65,8 +65,10 @@ fn tables(report: &EnergyReport, span: &str) -> Vec<String> {
         tables.push(sums_table("SERVICE", report.services.iter()));
     }
     if !report.friends.is_empty() {
-        let rows =
-            report.friends.iter().map(|(friend, it)| [friend.to_string(), used(it.given), used(it.received)]);
+        let rows = report
+            .friends
+            .iter()
+            .map(|(friend, it)| [friend.to_string(), computing_text(it.given), computing_text(it.received)]);
         tables.push(table(["FRIEND", "GIVEN TO ITS JOBS", "RECEIVED FOR OURS"], rows));
     }
     if report.months.len() > 1 {
@@ -91,8 +93,7 @@ fn sums_table<'a>(title: &str, lines: impl Iterator<Item = &'a EnergyLine>) -> S
     table([title, "GIVEN", "WANTED", "WASTED", "COST", "WOULD HAVE COST", "CO2"], lines.map(row))
 }
 
-#[deprecated = "used=>computing_text"]
-pub fn used(computing: Computing) -> String {
+pub fn computing_text(computing: Computing) -> String {
     let energy =
         if computing.wh < 1000.0 { format!("{:.1} Wh", computing.wh) } else { kwh(computing.wh / 1000.0) };
     format!("{energy}, {} of a core", rounded_duration((computing.core_s * 1000.0) as u64))

@@ -34,7 +34,7 @@ pub struct HeatArgs {
 
 pub fn boost(paths: &Paths, BoostArgs { radiator, until }: BoostArgs) -> Result<(), CommandError> {
     let until_ms = moment_ms(&until)?;
-    let celsius = client::ask(paths, request::Boost { radiator: radiator.clone(), until_ms })?.celsius;
+    let celsius = client::call(paths, request::Boost { radiator: radiator.clone(), until_ms })?.celsius;
     eprintln!(
         "{radiator}: {celsius} °C until {}, then it follows home.yaml again.",
         time_of_day(until_ms, unix_ms())
@@ -43,7 +43,7 @@ pub fn boost(paths: &Paths, BoostArgs { radiator, until }: BoostArgs) -> Result<
 }
 
 pub fn heat(paths: &Paths, HeatArgs { switch, mut radiators }: HeatArgs) -> Result<(), CommandError> {
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     if let Some(unknown) = radiators.iter().find(|name| state.node(name).is_none()) {
         return Err(state.unknown_radiator(unknown).into());
     }
@@ -58,7 +58,7 @@ pub fn heat(paths: &Paths, HeatArgs { switch, mut radiators }: HeatArgs) -> Resu
     }
 
     for radiator in radiators {
-        client::ask(paths, request::SetHeat { radiator: radiator.clone(), on: switch == HeatSwitch::On })?;
+        client::call(paths, request::SetHeat { radiator: radiator.clone(), on: switch == HeatSwitch::On })?;
         let is_off =
             state.node(&radiator).and_then(|id| state.members.get(&id)).is_some_and(|it| it.off.is_some());
         match switch {

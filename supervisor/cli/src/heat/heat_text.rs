@@ -15,7 +15,7 @@ const SHOWN_MIN_W: f64 = 0.5;
 pub fn mode(home: &HomeStatus) -> String {
     let Some(set) = home.mode else { return String::new() };
     let until = set.until_ms.map(|ms| format!(" until {}", local_time(ms))).unwrap_or_default();
-    format!("; mode: {}{until}", set.mode.word())
+    format!("; mode: {}{until}", set.mode.name())
 }
 
 /// Returns notes on the price and the surplus, each from the first radiator that knows it.

@@ -6,7 +6,7 @@ use clap::Args;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
 use std::collections::BTreeMap;
-use thermidor_api::history::{HistoryPoint, KEPT_MS, PIECE_MS, PointMean, STEP_MS};
+use thermidor_api::history::{CHUNK_MS, HistoryPoint, KEPT_MS, PointMean, STEP_MS};
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
@@ -57,13 +57,13 @@ pub fn main(paths: &Paths, args: &HistoryArgs) -> Result<(), CommandError> {
 
     let mut rows = HistoryRows { step_ms, zone: thermidor_host::time_zone::get(), means: BTreeMap::new() };
     let mut is_current = true;
-    for from_ms in (rows.beginning_ms(since_ms)..until_ms).step_by(PIECE_MS as usize) {
-        let chunk = client::ask(paths, request::History { radiator: radiator.clone(), from_ms, until_ms })?;
+    for from_ms in (rows.beginning_ms(since_ms)..until_ms).step_by(CHUNK_MS as usize) {
+        let chunk = client::call(paths, request::History { radiator: radiator.clone(), from_ms, until_ms })?;
         chunk.points.iter().for_each(|point| rows.add(point));
         is_current &= chunk.is_current;
     }
 
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     match state.node(radiator) {
         None if rows.means.is_empty() => return Err(state.unknown_radiator(radiator).into()),
         Some(id) if state.members[&id].role != Role::Radiator => {

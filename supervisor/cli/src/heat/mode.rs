@@ -24,13 +24,13 @@ pub struct ModeArgs {
 }
 
 fn parse_mode(text: &str) -> Result<Mode, String> {
-    Mode::from_word(text).ok_or_else(|| "give home, away, holiday or summer".to_string())
+    Mode::from_name(text).ok_or_else(|| "give home, away, holiday or summer".to_string())
 }
 
 pub fn main(paths: &Paths, args: &ModeArgs) -> Result<(), CommandError> {
     let Some(mode) = args.mode else { return show(paths, args.output.format) };
     let mode = ModeOverride { mode, until_ms: args.until.as_deref().map(moment_ms).transpose()? };
-    client::ask(paths, request::SetMode { mode })?;
+    client::call(paths, request::SetMode { mode })?;
 
     eprintln!("Mode set to {}.", describe(mode));
     if mode.mode != Mode::Home && mode.until_ms.is_none() {
@@ -40,7 +40,7 @@ pub fn main(paths: &Paths, args: &ModeArgs) -> Result<(), CommandError> {
 }
 
 fn show(paths: &Paths, format: Format) -> Result<(), CommandError> {
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let current = state.mode_at(unix_ms());
     if format != Format::Table {
         return print(
@@ -63,7 +63,7 @@ fn describe(ModeOverride { mode, until_ms }: ModeOverride) -> String {
         Mode::Summer => "rooms are only kept from freezing, and tanks are heated as usual",
     };
     let end = until_ms.map_or_else(String::new, |ms| format!(" until {}", local_time(ms)));
-    format!("{}{end}: {effect}", mode.word())
+    format!("{}{end}: {effect}", mode.name())
 }
 
 #[cfg(test)]

@@ -53,7 +53,7 @@ pub fn off(paths: &Paths, args: OffArgs) -> Result<(), CommandError> {
     let OffArgs { radiator, until, power_off, yes, wait } = args;
     let until_ms = until.as_deref().map(moment_ms).transpose()?;
     let home = show::home(paths)?;
-    let staying = client::ask(paths, request::Staying { radiator: radiator.clone(), power_off })?;
+    let staying = client::call(paths, request::Staying { radiator: radiator.clone(), power_off })?;
     let staying: Vec<String> = staying.iter().map(ToString::to_string).collect();
 
     let warnings =
@@ -63,7 +63,7 @@ pub fn off(paths: &Paths, args: OffArgs) -> Result<(), CommandError> {
         ensure_confirmed(&format!("Switch {radiator} off anyway?"), Some("`--yes` switches it off anyway"))?;
     }
 
-    client::ask(paths, request::Off { radiator: radiator.clone(), until_ms, power_off })?;
+    client::call(paths, request::Off { radiator: radiator.clone(), until_ms, power_off })?;
 
     let (going, gone) = if power_off {
         (
@@ -110,13 +110,13 @@ fn power_off_warnings(home: &HomeStatus, radiator: &str, staying: &[String]) -> 
 fn movable_services(home: &HomeStatus, radiator: &str) -> Vec<String> {
     let mut services = show::services_on(home, radiator);
     services.retain(|name| {
-        outcome::line(home, name).is_some_and(|line| line.ready.iter().any(|other| other != radiator))
+        outcome::service_line(home, name).is_some_and(|line| line.ready.iter().any(|other| other != radiator))
     });
     services
 }
 
 pub fn on(paths: &Paths, radiator: RadiatorName, wait: Wait) -> Result<(), CommandError> {
-    client::ask(paths, request::On { radiator: radiator.clone() })?;
+    client::call(paths, request::On { radiator: radiator.clone() })?;
     let name = radiator.as_str();
     let no_wait_text = if show::home(paths).is_ok_and(|home| is_away(&home, name)) {
         format!("{name} counts as on, but does not answer yet: plug it in.")
@@ -185,7 +185,7 @@ pub fn target(
     let input = parse_target(&celsius)?;
     let until_ms = if is_until_next { None } else { until.as_deref().map(moment_ms).transpose()? };
 
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let home = show::home(paths)?;
     let line = home.radiators.iter().find(|line| line.name == radiator.as_str());
     let before_c = current_target_c(&state, &radiator).or(line.and_then(|line| line.target_c));
@@ -195,7 +195,7 @@ pub fn target(
             return Err(CommandError::new("`--until` needs a temperature"));
         }
         TargetInput::Schedule => {
-            client::ask(paths, request::Target { radiator: radiator.clone(), celsius: None })?;
+            client::call(paths, request::Target { radiator: radiator.clone(), celsius: None })?;
             eprintln!("{radiator} follows home.yaml again.");
             return Ok(());
         }
@@ -214,14 +214,14 @@ pub fn target(
 
     let until_ms = match until_ms {
         _ if is_until_next => {
-            client::ask(paths, request::Dial { radiator: radiator.clone(), celsius })?.until_ms
+            client::call(paths, request::Dial { radiator: radiator.clone(), celsius })?.until_ms
         }
         Some(until_ms) => {
-            client::ask(paths, request::TargetUntil { radiator: radiator.clone(), celsius, until_ms })?;
+            client::call(paths, request::TargetUntil { radiator: radiator.clone(), celsius, until_ms })?;
             Some(until_ms)
         }
         None => {
-            client::ask(paths, request::Target { radiator: radiator.clone(), celsius: Some(celsius) })?;
+            client::call(paths, request::Target { radiator: radiator.clone(), celsius: Some(celsius) })?;
             None
         }
     };
@@ -254,7 +254,7 @@ fn warn_if_target_is_out_of_reach(state: &State, radiator: &RadiatorName, line: 
 
 pub fn readdress(paths: &Paths, radiator: RadiatorName, address: MemberAddress) -> Result<(), CommandError> {
     let MemberAddress { ip, port } = address;
-    client::ask(paths, request::TryAddress { radiator: radiator.clone(), ip, port })?;
+    client::call(paths, request::TryAddress { radiator: radiator.clone(), ip, port })?;
     let there = port.map_or_else(|| ip.to_string(), |port| SocketAddr::new(ip, port).to_string());
     eprintln!(
         "This machine now also looks for {radiator} at {there}. `thermidor status` shows when it answers."

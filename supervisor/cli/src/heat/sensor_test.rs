@@ -26,8 +26,8 @@ pub fn main(
     paths: &Paths,
     SensorCommand::Test { radiator, output }: SensorCommand,
 ) -> Result<(), CommandError> {
-    let all = client::ask(paths, request::TestSensors { radiator })?;
-    let is_failing = |test: &&SensorTest| test.value.is_none() || test.trouble.is_some();
+    let all = client::call(paths, request::TestSensors { radiator })?;
+    let is_failing = |test: &&SensorTest| test.value.is_none() || test.problem.is_some();
     let failing = all.iter().flat_map(|it| &it.sensors).filter(is_failing).count();
     let is_complete = all.iter().all(|it| it.error.is_none());
 
@@ -54,7 +54,7 @@ fn text(all: &[RadiatorSensors]) -> String {
         for test in sensors {
             let is_of_home =
                 test.key.starts_with("energy.") || ["outdoor", "presence"].contains(&test.key.as_str());
-            let outcome = (&test.key, test.value.is_some(), &test.trouble);
+            let outcome = (&test.key, test.value.is_some(), &test.problem);
             if !is_of_home || !shown.contains(&outcome) {
                 parts.push(sensor_text(radiator, test));
                 shown.push(outcome);
@@ -77,7 +77,7 @@ fn sensor_text(radiator: &RadiatorName, test: &SensorTest) -> String {
     };
 
     let is_in_problem =
-        |reason: &&String| test.trouble.as_ref().is_some_and(|trouble| trouble.contains(*reason));
+        |reason: &&String| test.problem.as_ref().is_some_and(|trouble| trouble.contains(*reason));
     let lines = [
         ("source", Some(test.source.clone()).filter(|source| !source.is_empty())),
         ("heard", age),
@@ -88,7 +88,7 @@ fn sensor_text(radiator: &RadiatorName, test: &SensorTest) -> String {
             Some(test.value.as_ref().map_or("nothing".to_owned(), |value| format!("{value}{field}"))),
         ),
         ("warning", test.warning.clone()),
-        ("problem", test.trouble.clone()),
+        ("problem", test.problem.clone()),
     ];
 
     // A device's message must not steer the terminal.

@@ -46,7 +46,7 @@ impl EarlierHome {
             return Ok(None);
         }
 
-        let membership = match client::ask(paths, request::Status) {
+        let membership = match client::call(paths, request::Status) {
             Ok(HomeStatus { refused: Some(reason), .. }) => LocalMembership::Refused(reason),
             Ok(home) if home.outlived.as_ref().is_some_and(|newer| newer.stands_down) => {
                 LocalMembership::Refused(thermidor_raft::Refusal::Outdated.to_string())
@@ -70,7 +70,7 @@ impl EarlierHome {
 /// Warns of what ends with the home that this machine gives up, and asks for confirmation.
 pub fn confirm_start_over(paths: &Paths, yes: bool) -> Result<(), CommandError> {
     // Without a daemon nothing is known here, and nothing runs.
-    let Ok(state) = client::ask(paths, request::State) else { return Ok(()) };
+    let Ok(state) = client::call(paths, request::State) else { return Ok(()) };
     let losses = losses(&state);
     losses.iter().for_each(|loss| eprintln!("warning: {loss}"));
     if !losses.is_empty() && !yes {

@@ -122,7 +122,7 @@ fn invite_second_machine(paths: &Paths) {
     let began = Instant::now();
     let token: String = loop {
         // The new home first has to elect its leader.
-        match client::ask(paths, request::Invite { ttl_s: INVITATION_TTL_S }) {
+        match client::call(paths, request::Invite { ttl_s: INVITATION_TTL_S }) {
             Err(_) if began.elapsed() < ELECTION_TIMEOUT => std::thread::sleep(Duration::from_millis(200)),
             Err(refused) => {
                 return print_obstacle(&format!(

@@ -23,9 +23,9 @@ pub fn invite(paths: &Paths, args: &InviteArgs) -> Result<(), CommandError> {
     let InviteArgs { ttl, witness } = args;
     let ttl_s = duration_s(ttl)?;
     let (token, machine) = if *witness {
-        (client::ask(paths, request::InviteWitness { ttl_s })?, "witness")
+        (client::call(paths, request::InviteWitness { ttl_s })?, "witness")
     } else {
-        (client::ask(paths, request::Invite { ttl_s })?, "machine")
+        (client::call(paths, request::Invite { ttl_s })?, "machine")
     };
 
     println!("{token}");

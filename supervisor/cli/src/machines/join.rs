@@ -183,7 +183,7 @@ fn print_arrival(paths: &Paths, radiator: &RadiatorName, listen: SocketAddr, wit
     let began = Instant::now();
     // The leader sends the state to this address.
     let arrived = loop {
-        let state = client::ask(paths, request::State).ok();
+        let state = client::call(paths, request::State).ok();
         let address =
             state.as_ref().and_then(|state| Some(state.members.get(&state.node(radiator)?)?.address));
         match state.zip(address) {
@@ -197,7 +197,7 @@ fn print_arrival(paths: &Paths, radiator: &RadiatorName, listen: SocketAddr, wit
         Some((state, _)) => NeededPorts::of_member(state, address.port(), witness),
         None => NeededPorts::of_new_member(address.port(), witness),
     };
-    let peers = checks::ask_peers(paths, &needed.to_try()).unwrap_or_default().peers;
+    let peers = checks::query_peers(paths, &needed.to_try()).unwrap_or_default().peers;
     clock::check(&peers).print();
     firewall::check(&needed, address.ip(), &peers).iter().for_each(checks::Finding::print);
 

@@ -2,11 +2,11 @@
 //! token.
 
 use crate::arguments::{refused, runtime};
-use crate::console::question::{can_ask, typed_line};
+use crate::console::question::{can_ask, read_line};
 use std::time::Duration;
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;
-use thermidor_raft::{CodeError, NearbyHome, nearby, token_of};
+use thermidor_raft::{CodeError, NearbyHome, fetch_token, nearby};
 
 /// How long to listen for homes: each answers within a second.
 const DISCOVERY_TIME: Duration = Duration::from_secs(3);
@@ -17,7 +17,7 @@ const ATTEMPTS_MAX: u32 = 3;
 /// Returns a hint on how a machine in the same network can join without the token.
 pub fn join_hint(paths: &Paths) -> Option<String> {
     // An error is ignored, because the token is enough to join.
-    let code: Option<String> = client::ask(paths, request::JoinCode).ok()?;
+    let code: Option<String> = client::call(paths, request::JoinCode).ok()?;
     Some(format!("In this network, run `thermidor join` there and enter this code: {}", code?))
 }
 
@@ -32,7 +32,7 @@ pub fn token() -> Result<String, CommandError> {
     let result = loop {
         let code = ask(&format!("Code from `thermidor init` or `invite` in {}: ", home.name))?;
         attempts -= 1;
-        match runtime.block_on(token_of(&code, &home.addresses)) {
+        match runtime.block_on(fetch_token(&code, &home.addresses)) {
             Err(e @ (CodeError::Form | CodeError::Wrong)) if attempts > 0 && !code.is_empty() => {
                 eprintln!("! {e}");
             }
@@ -96,7 +96,7 @@ fn index_of(typed: &str, homes: &[NearbyHome]) -> Option<usize> {
 
 /// Asks a question, and returns one line of standard input.
 fn ask(question: &str) -> Result<String, CommandError> {
-    Ok(typed_line(question).map_err(refused)?.trim().to_owned())
+    Ok(read_line(question).map_err(refused)?.trim().to_owned())
 }
 
 #[cfg(test)]

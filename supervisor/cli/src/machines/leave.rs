@@ -11,7 +11,7 @@ use thermidor_raft::Refusal;
 
 pub fn leave(paths: &Paths, radiator: Option<RadiatorName>, yes: bool) -> Result<(), CommandError> {
     // If the daemon does not answer, the removal fails too, and says why.
-    let state = client::ask(paths, request::State);
+    let state = client::call(paths, request::State);
     let (radiator, state) = match radiator {
         Some(radiator) => (radiator, state.ok()),
         None => {
@@ -38,7 +38,7 @@ pub fn leave(paths: &Paths, radiator: Option<RadiatorName>, yes: bool) -> Result
         ensure_confirmed("Remove it?", Some(&hint))?;
     }
 
-    if let Err(error) = client::ask(paths, request::Leave { radiator: radiator.clone() }) {
+    if let Err(error) = client::call(paths, request::Leave { radiator: radiator.clone() }) {
         if error.code != ProblemCode::LastMember {
             return Err(error);
         }
@@ -53,7 +53,7 @@ pub fn leave(paths: &Paths, radiator: Option<RadiatorName>, yes: bool) -> Result
 
 /// Returns the error to show if this machine's home refuses it.
 fn refused_by_home(paths: &Paths) -> Option<CommandError> {
-    match client::ask(paths, request::Status) {
+    match client::call(paths, request::Status) {
         Ok(home) => home.refused.as_deref().map(refusal::error),
         Err(_) => refusal::recorded(paths),
     }
@@ -103,9 +103,9 @@ fn last_copies(state: &State, node: NodeId) -> Vec<String> {
 
 /// Removes a stolen radiator, replaces the keys that are on its disk, and lists what the thief can read.
 pub fn stolen(paths: &Paths, radiator: RadiatorName) -> Result<(), CommandError> {
-    warn_of_last_copies(client::ask(paths, request::State).ok().as_ref(), &radiator);
+    warn_of_last_copies(client::call(paths, request::State).ok().as_ref(), &radiator);
     let done: RemovedStolenRadiator =
-        client::ask(paths, request::LeaveStolen { radiator: radiator.clone() })?;
+        client::call(paths, request::LeaveStolen { radiator: radiator.clone() })?;
 
     eprintln!(
         "{radiator} was removed from the home. The home has a new certificate authority and a new home key."

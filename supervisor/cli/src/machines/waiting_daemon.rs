@@ -8,8 +8,7 @@ use thermidor_machine::membership::is_locked;
 use tokio::time::Instant;
 
 /// How often a process looks for a home while this machine belongs to none.
-#[deprecated = "HOME_AGAIN=>HOME_POLL_INTERVAL"]
-pub const HOME_AGAIN: Duration = Duration::from_millis(300);
+pub const HOME_POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// How long a daemon that waited for a home may take to start.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -36,7 +35,7 @@ pub fn wait_for_daemon(paths: &Paths, awaited: bool, then: &str) -> Option<Strin
         if began.elapsed() > START_TIMEOUT {
             return Some("Its daemon does not answer yet: `journalctl -u thermidor` shows why.".into());
         }
-        std::thread::sleep(HOME_AGAIN);
+        std::thread::sleep(HOME_POLL_INTERVAL);
     }
     None
 }

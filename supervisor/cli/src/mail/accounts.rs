@@ -100,7 +100,7 @@ fn lowercase(typed: &str) -> Result<String, Infallible> {
 
 /// Returns once the server follows the change that was just made.
 fn await_changes(paths: &Paths, service: &ServiceName) -> Result<(), CommandError> {
-    if !client::ask(paths, request::Mail { service: service.clone(), ask: AwaitChanges })? {
+    if !client::call(paths, request::Mail { service: service.clone(), ask: AwaitChanges })? {
         eprintln!("{service} is not running, so this takes effect when it starts");
     }
     Ok(())
@@ -111,7 +111,7 @@ fn await_changes(paths: &Paths, service: &ServiceName) -> Result<(), CommandErro
 pub fn await_secret(paths: &Paths, before: &State, secret: &str) -> Result<(), CommandError> {
     for (service, settings) in before.mail_services() {
         if settings.accounts.values().any(|account| account.password.0 == secret) {
-            client::ask(paths, request::Mail { service: service.clone(), ask: AwaitChanges })?;
+            client::call(paths, request::Mail { service: service.clone(), ask: AwaitChanges })?;
         }
     }
     Ok(())
@@ -123,7 +123,7 @@ pub fn await_declared_changes(paths: &Paths, before: &State) -> Result<(), Comma
         return Ok(());
     }
 
-    let now: State = client::ask(paths, request::State)?;
+    let now: State = client::call(paths, request::State)?;
     for (service, settings) in now.mail_services() {
         let Some(was) = before.mail_settings(service) else { continue };
         let secrets: Vec<_> = settings.accounts.values().map(|account| &account.password.0).collect();
@@ -131,7 +131,7 @@ pub fn await_declared_changes(paths: &Paths, before: &State) -> Result<(), Comma
             || before.mail_recipients(service) != now.mail_recipients(service)
             || secrets.iter().any(|name| before.secrets.get(*name) != now.secrets.get(*name));
         if has_changed && now.awaited_mail_secret(service, settings).is_none() {
-            client::ask(paths, request::Mail { service: service.clone(), ask: AwaitChanges })?;
+            client::call(paths, request::Mail { service: service.clone(), ask: AwaitChanges })?;
         }
     }
     Ok(())
@@ -155,7 +155,7 @@ fn add_account(
     reopen: bool,
 ) -> Result<(), CommandError> {
     let account = account_named(paths, &service, account)?;
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let done = if state.mail_account_names(&service).contains(&account) {
         format!("the account {account} existed already")
     } else if reopen && state.is_removed_mail_account(&service, &account) {
@@ -177,12 +177,12 @@ fn change_password(paths: &Paths, service: ServiceName, account: String) -> Resu
     let done = format!("the password of {account} was changed; sessions with the old one end");
 
     // An account of home.yaml has its password in a secret.
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     if let Some(declared) = state.mail_settings(&service).and_then(|mail| mail.accounts.get(&account)) {
         let name = declared.password.0.clone();
         // The secret must have no other use, which would get the password too.
         if state.spec().is_some_and(|home| home.secrets()[name.as_str()].len() == 1) {
-            client::ask(paths, request::SetSecret { name, value: password })?;
+            client::call(paths, request::SetSecret { name, value: password })?;
             eprintln!("{done}");
             print_lost_app_passwords(&state, &service, &account);
             return await_changes(paths, &service);
@@ -204,14 +204,14 @@ fn set_quota(paths: &Paths, service: ServiceName, account: String, size: &str) -
     let account = account_named(paths, &service, account)?;
     let quota = bytes.map_or_else(|| "that of home.yaml, if it has one".to_owned(), format::bytes);
     let done = format!("the quota of {account} is now {quota}");
-    client::ask(paths, request::Mail { service: service.clone(), ask: SetQuota { account, bytes } })?;
+    client::call(paths, request::Mail { service: service.clone(), ask: SetQuota { account, bytes } })?;
     eprintln!("{done}");
     await_changes(paths, &service)
 }
 
 fn remove_account(paths: &Paths, service: ServiceName, account: String) -> Result<(), CommandError> {
     let account = account_named(paths, &service, account)?;
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let gone = aliases_only_of(state.mail_aliases(&service), &account);
     let done = format!("the account {account} was deleted, and its mail stays on the volume");
     let done = with_aliases(done, "these aliases went with it:", &gone);
@@ -223,8 +223,8 @@ fn remove_account(paths: &Paths, service: ServiceName, account: String) -> Resul
 
 /// Sends the change of an account, prints `done`, and waits until the server follows.
 fn change_account(paths: &Paths, change: request::MailAccount, done: &str) -> Result<(), CommandError> {
-    let before: State = client::ask(paths, request::State)?;
-    client::ask(paths, change.clone())?;
+    let before: State = client::call(paths, request::State)?;
+    client::call(paths, change.clone())?;
     eprintln!("{done}");
 
     let is_password_change = change.password.is_some() && change.aliases.is_none();
@@ -243,7 +243,7 @@ pub fn add_from_page(
     password: String,
 ) -> Result<(), CommandError> {
     let account = account_named(paths, &service, typed)?;
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     if state.mail_account_names(&service).contains(&account) {
         return Err(CommandError::new(format!("the account {account} exists already; nothing was changed"))
             .with_hint(format!("`thermidor mail account password {account}` gives it a new password")));
@@ -264,7 +264,7 @@ pub fn add_from_page(
         remove: false,
         reopen: false,
     };
-    client::ask(paths, request)?;
+    client::call(paths, request)?;
     eprintln!("{done}");
     await_changes(paths, &service)
 }
@@ -289,7 +289,7 @@ pub(super) fn account_named(
         return Ok(given.to_ascii_lowercase());
     }
 
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     // The daemon says what is wrong with a service that is not one for mail.
     let Some(settings) = state.mail_settings(service) else { return Ok(given) };
 
@@ -308,7 +308,7 @@ pub fn alias(paths: &Paths, service: ServiceName, verb: AliasArgs) -> Result<(),
     };
     let done = match verb {
         AliasArgs::Ls(output) => {
-            let lines: Vec<AliasLine> = client::ask(paths, request::Mail { service, ask: Aliases })?;
+            let lines: Vec<AliasLine> = client::call(paths, request::Mail { service, ask: Aliases })?;
             let row = |line: AliasLine| [line.alias, line.accounts.join(" "), line.from];
             return print_rows(lines, output.format, ["ALIAS", "ACCOUNTS", "SET IN"], row);
         }
@@ -316,7 +316,7 @@ pub fn alias(paths: &Paths, service: ServiceName, verb: AliasArgs) -> Result<(),
             let accounts = named(accounts)?;
             let done = format!("mail for {alias} now reaches {}", accounts.join(", "));
             let ask = AddAlias { alias, accounts: accounts.into_iter().collect() };
-            client::ask(paths, request::Mail { service: service.clone(), ask })?;
+            client::call(paths, request::Mail { service: service.clone(), ask })?;
             done
         }
         AliasArgs::Rm { alias, accounts } => {
@@ -327,7 +327,7 @@ pub fn alias(paths: &Paths, service: ServiceName, verb: AliasArgs) -> Result<(),
                 format!("{alias} no longer leads to {}", accounts.join(", "))
             };
             let ask = RemoveAlias { alias, accounts: accounts.into_iter().collect() };
-            client::ask(paths, request::Mail { service: service.clone(), ask })?;
+            client::call(paths, request::Mail { service: service.clone(), ask })?;
             done
         }
     };
@@ -340,14 +340,14 @@ pub fn app_password(paths: &Paths, service: ServiceName, verb: AppPasswordArgs) 
     match verb {
         AppPasswordArgs::Ls(output) => {
             let lines: Vec<AppPasswordLine> =
-                client::ask(paths, request::Mail { service, ask: AppPasswords })?;
+                client::call(paths, request::Mail { service, ask: AppPasswords })?;
             let row = |line: AppPasswordLine| [line.account, line.label, local_time(line.made_ms)];
             print_rows(lines, output.format, ["ACCOUNT", "LABEL", "MADE"], row)
         }
         AppPasswordArgs::Add { account, label } => {
             let account = account_named(paths, &service, account)?;
             let ask = AddAppPassword { account, label };
-            let password: String = client::ask(paths, request::Mail { service: service.clone(), ask })?;
+            let password: String = client::call(paths, request::Mail { service: service.clone(), ask })?;
             eprintln!(
                 "Type this in place of the account's password. It is not shown again, and holds until that is changed."
             );
@@ -357,20 +357,21 @@ pub fn app_password(paths: &Paths, service: ServiceName, verb: AppPasswordArgs) 
         AppPasswordArgs::Rm { account, label } => {
             let account = account_named(paths, &service, account)?;
             let ask = RemoveAppPassword { account, label };
-            client::ask(paths, request::Mail { service: service.clone(), ask })?;
+            client::call(paths, request::Mail { service: service.clone(), ask })?;
             await_changes(paths, &service)
         }
     }
 }
 
 fn list_accounts(paths: &Paths, service: ServiceName, format: Format) -> Result<(), CommandError> {
-    let mut lines: Vec<AccountLine> = client::ask(paths, request::MailAccounts { service: service.clone() })?;
+    let mut lines: Vec<AccountLine> =
+        client::call(paths, request::MailAccounts { service: service.clone() })?;
     if lines.iter().all(|line| line.quota_bytes.is_none()) {
         let row = |line: AccountLine| [line.address, line.aliases.join(" "), line.from];
         return print_rows(lines, format, ["ACCOUNT", "ALIASES", "SET IN"], row);
     }
 
-    match client::ask(paths, request::Mail { service, ask: UsedSpace }) {
+    match client::call(paths, request::Mail { service, ask: UsedSpace }) {
         Ok(used) => {
             for line in &mut lines {
                 line.used_bytes = line.address.split_once('@').and_then(|(name, _)| used.get(name)).copied();

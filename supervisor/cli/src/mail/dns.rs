@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use thermidor_api::mail::dns::{Check, CheckBefore, DnsReport, DnsRequest, Show, Write};
 use thermidor_api::status::VERSION;
-use thermidor_api::{Ask, CommandError, client, request};
+use thermidor_api::{CommandError, TypedRequest, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
 use thermidor_model::mail::Unseen;
@@ -38,7 +38,7 @@ struct VersionedReport<'a> {
     report: &'a DnsReport,
 }
 
-fn ask<A: Ask<Table = DnsRequest>>(
+fn ask<A: TypedRequest<Table = DnsRequest>>(
     paths: &Paths,
     service: &ServiceName,
     ask: A,
@@ -117,7 +117,7 @@ fn zone_line(name: &str, kind: RecordKind, value: &str) -> String {
 /// Returns a record's lines. What must not be entered yet is a comment, so that the whole can be pasted.
 fn zone_entry(planned: &PlannedRecord, is_reason_new: bool) -> String {
     let record = &planned.record;
-    let reason = planned.why.as_deref().unwrap_or_default();
+    let reason = planned.reason.as_deref().unwrap_or_default();
     let (standing, mark) = match planned.standing {
         RecordStanding::Right => ("is there".into(), ""),
         RecordStanding::Missing => ("is missing".into(), ""),
@@ -149,7 +149,7 @@ fn zone_file(report: &DnsReport) -> String {
         report.items.iter().filter(|planned| !planned.record.values.is_empty() || !planned.edits.is_empty());
     let mut reasons = BTreeSet::new();
     let mut entries: Vec<String> =
-        shown.map(|planned| zone_entry(planned, reasons.insert(planned.why.as_deref()))).collect();
+        shown.map(|planned| zone_entry(planned, reasons.insert(planned.reason.as_deref()))).collect();
 
     for address in &report.addresses {
         let IpAddr::V4(address) = address else { continue };

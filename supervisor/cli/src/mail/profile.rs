@@ -16,7 +16,7 @@ pub struct ProfileArgs {
 }
 
 pub fn profile(paths: &Paths, service: ServiceName, args: ProfileArgs) -> Result<(), CommandError> {
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let Some((home, settings)) = state.spec().zip(state.mail_settings(&service)) else {
         return Err(CommandError::new(format!("{service} is not a service with the recipe `mail`"))
             .with_hint("name the service with `--service`, or run `thermidor mail setup`"));

@@ -10,7 +10,7 @@ use thermidor_api::mail::queue::{
     AttemptEnd, DeliveryAttempt, FollowTest, List, MailQueue, QueueRequest, Remove, Retry, SendTest, SentTest,
 };
 use thermidor_api::status::VERSION;
-use thermidor_api::{Ask, CommandError, client, request};
+use thermidor_api::{CommandError, TypedRequest, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_model::ServiceName;
 
@@ -54,12 +54,12 @@ pub struct TestArgs {
     from: Option<String>,
 }
 
-fn ask<A: Ask<Table = QueueRequest>>(
+fn ask<A: TypedRequest<Table = QueueRequest>>(
     paths: &Paths,
     service: &ServiceName,
     ask: A,
 ) -> Result<A::Response, CommandError> {
-    client::ask(paths, request::Mail { service: service.clone(), ask })
+    client::call(paths, request::Mail { service: service.clone(), ask })
 }
 
 pub fn queue(paths: &Paths, service: ServiceName, args: QueueArgs) -> Result<(), CommandError> {

@@ -25,7 +25,7 @@ pub fn ask(
     on: Option<RadiatorName>,
     order: SnapshotCommand,
 ) -> Result<SnapshotList, CommandError> {
-    client::ask(paths, request::Snapshot { volume: volume.clone(), on, order })
+    client::call(paths, request::Snapshot { volume: volume.clone(), on, order })
 }
 
 fn holder_name(list: &SnapshotList) -> &str {

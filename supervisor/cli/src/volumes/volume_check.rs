@@ -24,7 +24,7 @@ pub fn main(
     accept_loss: bool,
 ) -> Result<(), CommandError> {
     let check = request::CheckVolume { volume: volume.clone(), on: on.clone(), accept_loss };
-    let started: StartedCheck = client::ask(paths, check)?;
+    let started: StartedCheck = client::call(paths, check)?;
     match started {
         StartedCheck::Pass(pass) => compare(paths, volume, pass),
         StartedCheck::Failed { node, radiator } => check_failed(paths, volume, node, &radiator, on.is_some()),
@@ -51,7 +51,7 @@ fn wait(paths: &Paths, volume: &VolumeName, pass: u64) -> Result<ScrubStatus, Co
     let on_terminal = std::io::stderr().is_terminal();
 
     loop {
-        let home: HomeStatus = client::ask(paths, request::Status)?;
+        let home: HomeStatus = client::call(paths, request::Status)?;
         let line = home.volumes.into_iter().find(|v| v.name == volume.as_str());
         let line = line.ok_or_else(|| CommandError::new(format!("volume {volume} was deleted")))?;
         if let Some(checked) = line.check.filter(|checked| checked.pass >= pass) {
@@ -118,12 +118,12 @@ fn check_failed(
     let on_terminal = std::io::stderr().is_terminal();
     let checked = loop {
         let poll = request::ImageCheck { volume: volume.clone(), node };
-        let checked: ImageCheck = client::ask(paths, poll)?;
+        let checked: ImageCheck = client::call(paths, poll)?;
         if !checked.is_running() {
             break checked;
         }
-        if on_terminal && checked.of > 0 {
-            write_progress(&format!("\r{} of {}  ", offset_text(checked.done), checked.of));
+        if on_terminal && checked.total > 0 {
+            write_progress(&format!("\r{} of {}  ", offset_text(checked.done), checked.total));
             let _ = std::io::stderr().flush();
         }
         std::thread::sleep(POLL_INTERVAL);

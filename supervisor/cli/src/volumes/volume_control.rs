@@ -25,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const KEEP_BACKUP_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub fn trim(paths: &Paths, volume: VolumeName) -> Result<(), CommandError> {
-    let done: Trimmed = client::ask(paths, request::Trim { volume: volume.clone() })?;
+    let done: Trimmed = client::call(paths, request::Trim { volume: volume.clone() })?;
     eprintln!(
         "Freed what {volume} does not use: {} take no disk space now, on {} and every other replica.",
         bytes(done.bytes),
@@ -40,7 +40,7 @@ pub fn promote(
     radiator: RadiatorName,
     accept_loss: bool,
 ) -> Result<(), CommandError> {
-    let before: Result<thermidor_model::State, _> = client::ask(paths, request::State);
+    let before: Result<thermidor_model::State, _> = client::call(paths, request::State);
     if before.as_ref().is_ok_and(|state| state.mail_volumes().any(|of_mail| *of_mail == volume)) {
         eprintln!("warning: {}", before_loss(&format!("the replica on {radiator} and the last backup")));
     }
@@ -55,7 +55,7 @@ pub fn promote(
     }
 
     let before = before?;
-    client::ask(paths, request::Promote { volume: volume.clone(), radiator: radiator.clone() })?;
+    client::call(paths, request::Promote { volume: volume.clone(), radiator: radiator.clone() })?;
     eprintln!("{volume} continues with the replica of {radiator}.");
 
     if let Some(service) = before.service_of_volume(&volume).filter(|it| before.may_have_backups(it))
@@ -64,7 +64,7 @@ pub fn promote(
         eprintln!("{}", held_text(service.as_str()));
     }
     if let Some(service) = before.service_of_volume(&volume) {
-        let now: State = client::ask(paths, request::State)?;
+        let now: State = client::call(paths, request::State)?;
         let reason = KeepReason::Promotion { volume: volume.clone() };
         if let Some(kept) = now.releasable_backups(service).last().filter(|kept| kept.reason == reason) {
             eprintln!("note: {}", kept.describe(service));
@@ -83,14 +83,14 @@ pub fn promote(
 }
 
 pub fn remove_volume(paths: &Paths, volume: VolumeName, yes: bool) -> Result<(), CommandError> {
-    let home: HomeStatus = client::ask(paths, request::Status)?;
+    let home: HomeStatus = client::call(paths, request::Status)?;
     let Some(line) = home.volumes.iter().find(|v| v.name == volume.as_str()) else {
         let hint = unknown_name_hint("volume", volume.as_str(), home.volumes.iter().map(|v| v.name.as_str()));
         return Err(refused(format!("there is no volume {volume}")).with_hint(hint));
     };
 
     // Nobody is asked about, or told to confirm, what is refused anyway.
-    let state: thermidor_model::State = client::ask(paths, request::State)?;
+    let state: thermidor_model::State = client::call(paths, request::State)?;
     if let Some(reason) = state.use_of_volume(&volume) {
         return Err(Refusal::from(reason).into());
     }
@@ -105,14 +105,14 @@ pub fn remove_volume(paths: &Paths, volume: VolumeName, yes: bool) -> Result<(),
         ensure_confirmed("Delete it?", Some(&hint))?;
     }
 
-    client::ask(paths, request::RemoveVolume { volume: volume.clone() })?;
+    client::call(paths, request::RemoveVolume { volume: volume.clone() })?;
     eprintln!("Deleted {volume}. A radiator that is off deletes its replica when it returns.");
     Ok(())
 }
 
 /// `thermidor volume repair`: has a volume's file system checked in full, and waits for the result.
 pub fn repair(paths: &Paths, volume: &VolumeName, accept_loss: bool) -> Result<(), CommandError> {
-    let ask = |begin| client::ask(paths, request::RepairVolume { volume: volume.clone(), begin });
+    let ask = |begin| client::call(paths, request::RepairVolume { volume: volume.clone(), begin });
     let place = ask(Some(FullCheck { accept_loss }))?.map(|begun| begun.radiator);
     eprintln!(
         "Checking the file system of {volume}; its service is stopped meanwhile. Ctrl-C does not stop the check."
@@ -186,7 +186,7 @@ fn state_with_kept_backup(
 ) -> Result<State, CommandError> {
     let began = Instant::now();
     loop {
-        let state: State = client::ask(paths, request::State)?;
+        let state: State = client::call(paths, request::State)?;
         let epoch = state.volumes.get(volume).map_or(0, |record| record.epoch);
         let is_pending = state.needs_keeping(service, &KeepReason::Repair { volume: volume.clone(), epoch });
         if !is_pending || began.elapsed() > KEEP_BACKUP_TIMEOUT {

@@ -73,7 +73,7 @@ fn read_feed(mut ask: impl FnMut() -> Result<String, YacyError>) -> Result<Feed,
 }
 
 pub fn main(paths: &Paths, args: &SearchArgs) -> Result<(), CommandError> {
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let home = show::home(paths)?;
     let mut services = state.spec().into_iter().flat_map(|spec| &spec.services);
     let (name, spec) =

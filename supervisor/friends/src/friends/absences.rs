@@ -61,7 +61,8 @@ mod tests {
         let addresses = vec!["alpes.example".into()];
         let identity = FriendIdentity { key, transport, generation: 1, addresses, calls_us: None };
         let words = ["a", "b", "c", "d"].map(String::from);
-        let friend = Friend { identity, words, confirmed_ms: Some(1), claims: None, kit_claims: vec![] };
+        let friend =
+            Friend { identity, words, confirmed_ms: Some(1), claimed_generation: None, kit_claims: vec![] };
         state.friends.insert(alpes.clone(), friend);
 
         let look = |absences: &mut Absences, state: &State, minutes: u64, is_away: bool| {

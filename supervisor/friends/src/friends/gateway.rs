@@ -126,7 +126,7 @@ impl Worker for GatewayMonitor {
         self.has_gateway = declared.is_some();
         let Some(declared) = declared else {
             let problem = saved.err().map(|e| format!("the ingress may still use the former gateway: {e:#}"));
-            self.shared.lock().set_troubles(ProblemCode::Gateway, problem);
+            self.shared.lock().set_problem_texts(ProblemCode::Gateway, problem);
             return Ok(());
         };
 
@@ -165,7 +165,7 @@ fn is_ingress_alive(paths: &Paths) -> bool {
 }
 
 async fn record_offer(node: &Node, offer: GatewayOffer) {
-    match node.propose(Command::HearGateway { offer }, within(PROPOSE_TIMEOUT)).await {
+    match node.propose(Command::RecordGatewayOffer { offer }, within(PROPOSE_TIMEOUT)).await {
         Ok(Outcome::Refused(reason)) => warn!("the home did not record what its gateway offers: {reason}"),
         Ok(_) => {}
         Err(e) => warn!("can't record yet what the gateway offers: {e}"),

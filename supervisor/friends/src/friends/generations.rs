@@ -157,7 +157,7 @@ async fn contact(own: &OwnCertificate, known: &Friend) -> FriendResponse {
         // Nobody there has confirmed this generation yet.
         Ok(to) if to.welcome.read_only => FriendResponse::Nothing,
         Ok(to) => FriendResponse::Welcome(Box::new(to)),
-        Err(error) => match error.refusal().and_then(|refused| refused.word.clone()) {
+        Err(error) => match error.refusal().and_then(|refused| refused.claim.clone()) {
             Some(statement) => FriendResponse::Statement(statement),
             None if error.is_unanswered() => FriendResponse::Unreachable(error.to_string()),
             None => {
@@ -188,7 +188,7 @@ async fn handle_statement(
                 return Ok(true);
             }
         };
-    if state.outlived.as_ref().is_some_and(|known| known.generation >= generation) {
+    if state.newer_generation.as_ref().is_some_and(|known| known.generation >= generation) {
         return Ok(true);
     }
 
@@ -282,7 +282,7 @@ mod tests {
         let kit = Kit::generate().unwrap();
         let lender = Lender::new("alpes", &kit, 2).await;
         let between = HomeAndVault { home: HomeName::new("maison").unwrap(), vault: lender.name.clone() };
-        let refused = async || dial_as(&lender, &kit, 1).await.unwrap_err().refusal().unwrap().word.clone();
+        let refused = async || dial_as(&lender, &kit, 1).await.unwrap_err().refusal().unwrap().claim.clone();
         assert_eq!(refused().await, None, "nothing was left there: a refusal alone stops nobody");
 
         let mut state = serving_home(3, 1);

@@ -26,7 +26,7 @@ type Reach = (Option<bool>, String);
 pub async fn list(node: &Node, paths: &Paths, should_contact: bool) -> Result<FriendList, CommandError> {
     let state = node.state().borrow();
     let vault = if should_contact { vault_status(node, paths, &state).await } else { None };
-    let (status, vault_trouble) = match vault {
+    let (status, vault_error) = match vault {
         Some(Ok(status)) => (Some(status), None),
         Some(Err(error)) => (None, Some(error.to_string())),
         None => (None, None),
@@ -57,7 +57,7 @@ pub async fn list(node: &Node, paths: &Paths, should_contact: bool) -> Result<Fr
             words: friend.words.clone(),
             confirmed: friend.is_confirmed(),
             generation: friend.identity.generation,
-            claims: friend.claims,
+            claims: friend.claimed_generation,
             kit_claims: friend.kit_claims.iter().map(|claim| claim.words.clone()).collect(),
             reachable,
             reach,
@@ -73,8 +73,8 @@ pub async fn list(node: &Node, paths: &Paths, should_contact: bool) -> Result<Fr
     });
 
     let invitation = invitation_line(&state);
-    let left = super::remove::left_backups(&state, status.as_ref());
-    Ok(FriendList { items: lines.collect(), invitation, vault_trouble, left })
+    let removed = super::remove::left_backups(&state, status.as_ref());
+    Ok(FriendList { items: lines.collect(), invitation, vault_error, removed })
 }
 
 /// The pairing code that the home has given out, if there is one.

@@ -14,7 +14,7 @@ mod vaults;
 pub use list::list;
 pub use pairing::{accept_friend, invite_friend};
 pub use remove::removal_command;
-pub use vaults::{ShowVault, VaultMonitor, answer, vault_status, vault_status_of};
+pub use vaults::{ShowVault, VaultMonitor, handle_show_vault, vault_status, vault_status_of};
 
 use anyhow::Context as _;
 use std::time::Duration;

@@ -133,9 +133,9 @@ pub(super) async fn receive_guest(node: &Node, stream: UnixStream) -> anyhow::Re
                 // The person who gave out the code may wait on another radiator, or not at all, so the reason becomes
                 // an event.
                 if has_guessed.load(Ordering::Relaxed)
-                    && let Some(why) = error.failure()
+                    && let Some(reason) = error.failure()
                 {
-                    record_event(node, FriendEvent::PairingFailed { code_id: id, why }).await;
+                    record_event(node, FriendEvent::PairingFailed { code_id: id, reason }).await;
                 }
                 return Err(error.into());
             }

@@ -1,6 +1,6 @@
 //! Connects to whatever has backups: a disk or server, a friend's vault, or all friends of a spread backup at once.
 
-use super::vault_connection::{confirmation_hint, connect_to_vault, connect_with_kit, passes_of};
+use super::vault_connection::{confirmation_hint, connect_to_vault, connect_with_kit, how_failure_ends};
 use crate::recovery_kit::{kit, kit_for, previous_kit};
 use anyhow::Context as _;
 use futures::future::join_all;
@@ -72,8 +72,7 @@ pub fn spread_folder(state: &State, subject: &Subject) -> anyhow::Result<Folder>
 }
 
 /// How the server of a spread backup reaches one friend's vault.
-#[deprecated = "access=>holder_access"]
-pub fn access(connection: &VaultConnection, data: &Path, folder: &Folder) -> HolderAccess {
+pub fn holder_access(connection: &VaultConnection, data: &Path, folder: &Folder) -> HolderAccess {
     HolderAccess {
         at: connection.local_address(),
         home: connection.home.clone(),
@@ -115,10 +114,10 @@ pub async fn connect_to_spread(
     let mut friends = Vec::new();
     for (friend, connected) in join_all(attempts).await {
         let availability =
-            connected.as_ref().map(|connection| access(connection, data, &folder)).map_err(|error| {
+            connected.as_ref().map(|connection| holder_access(connection, data, &folder)).map_err(|error| {
                 let there = state.name_at(&friend).unwrap_or(&home);
                 let hint = error.downcast_ref::<DialError>().map(|error| confirmation_hint(error, there));
-                (passes_of(error), format!("is not available ({error:#}{})", hint.unwrap_or_default()))
+                (how_failure_ends(error), format!("is not available ({error:#}{})", hint.unwrap_or_default()))
             });
         reached.insert(friend, availability);
         friends.extend(connected);

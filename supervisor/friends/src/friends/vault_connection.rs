@@ -40,8 +40,7 @@ pub fn confirmation_hint(error: &DialError, there: &HomeName) -> String {
 
 /// Whether a connection that failed may succeed later without a person. A friend that is away returns, and one that has
 /// not confirmed this home yet will. A friend that refuses or shows another key has to be asked.
-#[deprecated = "passes_of=>how_failure_ends"]
-pub fn passes_of(error: &anyhow::Error) -> FailureEnds {
+pub fn how_failure_ends(error: &anyhow::Error) -> FailureEnds {
     let is_refusal =
         |failed: &ConnectError| matches!(failed, ConnectError::Stranger | ConnectError::Refused(_));
     match error.downcast_ref::<DialError>() {
@@ -97,7 +96,7 @@ async fn connect(
     kit: &Kit,
     throttle: Throttle,
 ) -> anyhow::Result<VaultConnection> {
-    let known = confirmed(state, friend)?;
+    let known = confirmed_friend(state, friend)?;
     let connection =
         open(&known.identity.addresses, kit, state.generation, pinned_key(known), throttle).await?;
     anyhow::ensure!(
@@ -112,14 +111,13 @@ async fn connect(
 pub async fn connect_for_work(node: &Node, friend: &HomeName) -> anyhow::Result<VaultStream> {
     let state = node.state().borrow();
     let kit = kit_for(node, &state, friend)?.context("the home has no recovery kit")?;
-    let known = confirmed(&state, friend)?;
+    let known = confirmed_friend(&state, friend)?;
     let own = super::transport_identity(&kit, &state)?;
     Ok(dial_work(&known.identity.addresses, &own, pinned_key(known), WORK_DIAL_TIMEOUT).await?)
 }
 
 /// Returns the friend of that name, or an error if there is no such confirmed friend.
-#[deprecated = "confirmed=>confirmed_friend"]
-pub fn confirmed<'a>(state: &'a State, friend: &HomeName) -> anyhow::Result<&'a Friend> {
+pub fn confirmed_friend<'a>(state: &'a State, friend: &HomeName) -> anyhow::Result<&'a Friend> {
     let known = state.friends.get(friend).filter(|known| known.is_confirmed());
     known.ok_or_else(|| {
         thermidor_api::CommandError::advised(

@@ -194,14 +194,13 @@ pub enum VaultUnknown {
 }
 
 /// Handles another member's request for the status of a vault.
-#[deprecated = "answer=>handle_show_vault"]
-pub async fn answer(paths: &Paths, ShowVault(name): ShowVault) -> Result<Status, StatusError> {
+pub async fn handle_show_vault(paths: &Paths, ShowVault(name): ShowVault) -> Result<Status, StatusError> {
     vault_status_of(paths, &name).await
 }
 
 /// The status of the vault that runs on this radiator.
 pub async fn vault_status_of(paths: &Paths, name: &ServiceName) -> Result<Status, StatusError> {
-    Status::ask(&run_folder(paths, name), STATUS_TIMEOUT).await
+    Status::fetch(&run_folder(paths, name), STATUS_TIMEOUT).await
 }
 
 /// The status of the home's vault, wherever it runs. Returns `None` if the home has none.
@@ -244,8 +243,9 @@ async fn record_kit_claim(node: &Node, state: &State, home: &HomeName, friend: &
         Err(e) => return warn!(friend = %home, "can't compute the words of its new recovery kit: {e}"),
     };
 
-    let claim = KitClaim { key, transport, words, heard_ms: unix_ms() };
-    match node.propose(Command::HearKit { home: home.clone(), claim }, within(PROPOSE_TIMEOUT)).await {
+    let claim = KitClaim { key, transport, words, received_ms: unix_ms() };
+    match node.propose(Command::RecordFriendKit { home: home.clone(), claim }, within(PROPOSE_TIMEOUT)).await
+    {
         Ok(Outcome::Refused(reason)) => {
             warn!(friend = %home, "the home did not record its new recovery kit: {reason}")
         }
@@ -276,16 +276,16 @@ async fn record_friend_status(node: &Node, paths: &Paths, shared: &SharedObserve
         for (home, reported) in status.friends {
             let Some(friend) = state.friends.get(&home) else { continue };
             quiet_friends.extend(quiet_warning(&home, reported.newest, unix_ms()));
-            if let Some(claimed) = reported.kit_said {
+            if let Some(claimed) = reported.announced_kit {
                 record_kit_claim(node, state, &home, friend, claimed).await;
             }
 
-            let generation = reported.generation_heard;
-            let known = friend.claims.unwrap_or(0).max(friend.identity.generation);
+            let generation = reported.highest_generation;
+            let known = friend.claimed_generation.unwrap_or(0).max(friend.identity.generation);
             if generation <= known {
                 continue;
             }
-            let command = Command::HearGeneration { home: home.clone(), generation };
+            let command = Command::RecordFriendGeneration { home: home.clone(), generation };
             if let Err(e) = node.propose(command, within(PROPOSE_TIMEOUT)).await {
                 warn!(friend = %home, generation, "can't record its new generation yet: {e}");
             }
@@ -293,7 +293,7 @@ async fn record_friend_status(node: &Node, paths: &Paths, shared: &SharedObserve
     }
 
     if is_known {
-        shared.lock().set_troubles(thermidor_model::ProblemCode::FriendQuiet, quiet_friends);
+        shared.lock().set_problem_texts(thermidor_model::ProblemCode::FriendQuiet, quiet_friends);
     }
 }
 

@@ -178,7 +178,7 @@ pub async fn print_kit(node: &Node) -> Result<KitPrint, CommandError> {
 
 /// Records that the kit was printed, as a page or in shares. A failure does not undo the printing.
 pub(super) async fn record_printed(node: &Node, printed_ms: Option<UnixMs>, split: Option<KitSplit>) {
-    let printed = Command::NoteKit { printed_ms, rehearsed_ms: None, split };
+    let printed = Command::RecordKit { printed_ms, rehearsed_ms: None, split };
     if let Err(e) = node.propose_once(printed, within(COMMAND_TIMEOUT)).await {
         tracing::warn!("can't record that the recovery kit was printed: {e}");
     }

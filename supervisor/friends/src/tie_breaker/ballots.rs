@@ -1,7 +1,7 @@
 //! Opens the tie-breaker's place over this radiator's own connection, with what is on its own disk.
 
 use crate::friends::transport_identity;
-use crate::friends::vault_connection::{confirmed, pinned_key};
+use crate::friends::vault_connection::{confirmed_friend, pinned_key};
 use crate::places::sealed_password;
 use crate::recovery_kit::kit_for;
 use anyhow::{Context as _, Result, bail};
@@ -98,7 +98,10 @@ impl Ballots {
                 hasher.update(password.as_ref().map_or("", Secret::expose).as_bytes());
             }
             TiePlace::Friend(name) => {
-                hasher.update(&serde_json::to_vec(&(&confirmed(state, name)?.identity, state.generation))?);
+                hasher.update(&serde_json::to_vec(&(
+                    &confirmed_friend(state, name)?.identity,
+                    state.generation,
+                ))?);
                 if let Some(kit) = kit_for(&self.node, state, name)? {
                     hasher.update(&kit.entropy()[..]);
                 }
@@ -129,7 +132,7 @@ impl Ballots {
                 Ok(Ballot::at_place(spec, password, KEY).await?)
             }
             TiePlace::Friend(name) => {
-                let friend = confirmed(state, name)?;
+                let friend = confirmed_friend(state, name)?;
                 let kit = kit_for(&self.node, state, name)?.context("the home has no recovery kit")?;
                 let own = transport_identity(&kit, state)?;
                 Ok(Ballot::at_friend(&friend.identity.addresses, own, pinned_key(friend), KEY))
@@ -143,7 +146,7 @@ impl Ballots {
 fn ensure_not_through_home(state: &State, place: &TiePlace) -> Result<()> {
     let addresses = match place {
         TiePlace::Friend(name) => {
-            let addresses = &confirmed(state, name)?.identity.addresses;
+            let addresses = &confirmed_friend(state, name)?.identity.addresses;
             if state.is_gateway_of(name) && addresses.iter().any(|address| address.contains('/')) {
                 bail!(
                     "its vault is behind this home's own gateway, which would pause together with the home"
@@ -241,8 +244,13 @@ mod tests {
                 calls_us: None,
             };
             let words = ["a", "b", "c", "d"].map(str::to_owned);
-            let friend =
-                Friend { identity, words, confirmed_ms: Some(1), claims: None, kit_claims: Vec::new() };
+            let friend = Friend {
+                identity,
+                words,
+                confirmed_ms: Some(1),
+                claimed_generation: None,
+                kit_claims: Vec::new(),
+            };
             state.friends.insert(name.clone(), friend);
 
             let vault = VaultSpec {

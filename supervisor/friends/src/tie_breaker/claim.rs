@@ -204,7 +204,7 @@ pub async fn claim_without_daemon(paths: &Paths, listen: SocketAddr) -> Result<L
     let Some(note) = notes::read(paths)?.current else { return Ok(LastClaim::NotPossible) };
     let data = paths.data.clone();
     let options =
-        StartOptions { data, listen, advertise: None, handlers: BTreeMap::new(), snapshot_every: None };
+        StartOptions { data, listen, advertise: None, handlers: BTreeMap::new(), snapshot_interval: None };
     let node = Node::start(options).await?;
 
     let tie_breaker =

@@ -98,19 +98,19 @@ impl Situation {
     /// What the leader is told. Returns `None` before the first probe, unless the open round is spent.
     pub fn report(&self, findings: &Findings) -> Option<TieReport> {
         let open = self.own_round().map(|round| round.number);
-        let has_spent = if findings.spent == open { open } else { None };
-        let ready_for = if findings.ready == open && has_spent.is_none() { open } else { None };
+        let spent_round = if findings.spent == open { open } else { None };
+        let ready_for = if findings.ready == open && spent_round.is_none() { open } else { None };
 
-        let trouble = match &findings.probe {
-            None if has_spent.is_none() => return None,
+        let error = match &findings.probe {
+            None if spent_round.is_none() => return None,
             None | Some(Probe::Passed) => None,
             Some(Probe::Failed(reason)) => Some(reason.clone()),
         };
         Some(TieReport {
             reaches_place: findings.probe == Some(Probe::Passed),
-            trouble,
+            error,
             ready_for,
-            has_spent,
+            spent_round,
         })
     }
 }
@@ -208,7 +208,7 @@ mod tests {
         let (situation, _) = changed(|_, _| {});
         let report = |probe, ready, spent| {
             let report = situation.report(&Findings { probe, ready, spent, decided: None })?;
-            Some((report.reaches_place, report.ready_for, report.has_spent))
+            Some((report.reaches_place, report.ready_for, report.spent_round))
         };
         assert_eq!(report(None, None, None), None);
         assert_eq!(report(None, None, Some(7)), Some((false, None, Some(7))));

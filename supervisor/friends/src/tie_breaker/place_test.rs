@@ -71,7 +71,7 @@ struct Race {
 impl TieBreaker {
     /// Tests a place from the radiators that answer. Without `password` the sealed one is used.
     pub async fn test(&self, place: &TiePlace, password: Option<&str>) -> Result<(), CommandError> {
-        let view = self.leader.ask_view().await.ok_or_else(|| no_quorum(&self.node))?;
+        let view = self.leader.query_view().await.ok_or_else(|| no_quorum(&self.node))?;
         let state = self.node.state().borrow();
         let mut radiators = Vec::from_iter(view.reports.into_keys().filter(|id| *id != self.node.id()));
         radiators.retain(|id| state.is_radiator(*id));
@@ -111,8 +111,11 @@ impl TieBreaker {
     }
 
     /// Carries out a step for the radiator that runs a test.
-    #[deprecated = "answer=>handle_test_call"]
-    pub async fn answer(&self, from: NodeId, TestCall { place, password, step }: TestCall) -> Result<bool> {
+    pub async fn handle_test_call(
+        &self,
+        from: NodeId,
+        TestCall { place, password, step }: TestCall,
+    ) -> Result<bool> {
         // A witness could have a sealed password sent to a server of its choice.
         ensure!(
             self.node.state().borrow().is_radiator(from),
@@ -228,7 +231,7 @@ impl Test<'_> {
         let request =
             TestCall { place: self.place.clone(), password: self.password.map(str::to_owned), step };
         let response = if radiator == node.id() {
-            self.tie_breaker.answer(radiator, request).await
+            self.tie_breaker.handle_test_call(radiator, request).await
         } else {
             call(node, radiator, &request, stretched_less(STEP_TIMEOUT)).await.map_err(anyhow::Error::from)
         };

@@ -210,7 +210,7 @@ impl TieBreaker {
     async fn misses_partner(&self, state: &State, round: &Round) -> bool {
         let partner = partner_of(round, self.node.id());
         state.members.contains_key(&partner)
-            && self.leader.ask_view().await.is_none_or(|view| !view.reports.contains_key(&partner))
+            && self.leader.query_view().await.is_none_or(|view| !view.reports.contains_key(&partner))
     }
 
     /// Changes the notes, but only once the change is on the disk.

@@ -78,8 +78,7 @@ pub struct ElementState {
     /// Whether no `off` has arrived since the last attempt at `on`.
     pub maybe_on: bool,
     /// Why the element can't be switched. The text stays the same for as long as the failure lasts.
-    #[deprecated = "trouble=>error"]
-    pub trouble: Option<String>,
+    pub error: Option<String>,
 }
 
 /// A radiator's element, if it has one. It is switched off at first, when it is replaced, and when this is dropped.
@@ -151,17 +150,17 @@ impl Element {
     pub fn state(&self) -> ElementState {
         let own = match &self.driven {
             Some(driven) => driven.state.borrow().clone(),
-            None => ElementState { trouble: self.unusable.clone(), ..ElementState::default() },
+            None => ElementState { error: self.unusable.clone(), ..ElementState::default() },
         };
 
         let Some(mut old) = self.replaced_that_may_be_on() else { return own };
         if self.driven.is_some() {
             let minutes = LAST_OFF_TIMEOUT.as_secs() / 60;
-            old.trouble = old.trouble.map(|text| {
+            old.error = old.error.map(|text| {
                 format!("{text}; the new element stays off meanwhile, for {minutes} minutes at most")
             });
         }
-        ElementState { on: own.on, maybe_on: true, trouble: old.trouble.or(own.trouble) }
+        ElementState { on: own.on, maybe_on: true, error: old.error.or(own.error) }
     }
 
     fn replaced_that_may_be_on(&self) -> Option<ElementState> {
@@ -223,10 +222,10 @@ async fn drive(
             Err(error) => state.maybe_on || (on && !has_done_nothing(error)),
         };
         let risk = if state.maybe_on { ", which may be on" } else { "" };
-        state.trouble = match sent {
+        state.error = match sent {
             Ok(()) => None,
             Err(error) => {
-                state.trouble.take().or_else(|| Some(format!("can't switch the element{risk}: {error:#}")))
+                state.error.take().or_else(|| Some(format!("can't switch the element{risk}: {error:#}")))
             }
         };
 
@@ -270,7 +269,7 @@ async fn switch_off_finally(mut plug: Plug, maybe_on: bool, state_sender: watch:
         let trouble = Some(format!(
             "can't switch off the element that was declared before, which may be on: {error:#}"
         ));
-        state_sender.send_replace(ElementState { on: false, maybe_on: true, trouble });
+        state_sender.send_replace(ElementState { on: false, maybe_on: true, error: trouble });
         // The next switch does not wait for this: it may be the same plug at a new address.
         thermidor_worker::spawn(async move {
             if let Err(error) = plug.insist_on_off().await {

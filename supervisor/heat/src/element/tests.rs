@@ -83,7 +83,7 @@ async fn a_replaced_element_that_fails_is_reported_and_holds_the_new_one_back_un
     })
     .await;
 
-    let ElementState { on, maybe_on, trouble } = element.state();
+    let ElementState { on, maybe_on, error: trouble } = element.state();
     let error = trouble.unwrap();
     assert!(!on && maybe_on && error.contains("declared before"), "{error}");
     assert!(error.ends_with("the new element stays off meanwhile, for 10 minutes at most"), "{error}");
@@ -103,7 +103,7 @@ async fn a_mistyped_element_is_not_on_and_does_not_hold_its_correction_back() {
         let mut element = Element::default();
         element.follow(Some(&mistyped), None, open);
         element.set(true);
-        eventually("it has failed", || element.state().trouble.is_some()).await;
+        eventually("it has failed", || element.state().error.is_some()).await;
         assert!(!element.state().maybe_on, "{on}, {off}");
 
         element.follow(Some(&logging_element(&dir.path().join("log"), "a")), None, open);
@@ -151,12 +151,12 @@ async fn a_plug_that_refuses_is_not_on_and_its_url_is_in_no_trouble() {
 
     let mut element = Element::default();
     element.follow(Some(&spec), None, |_| anyhow::bail!("no such secret"));
-    assert_eq!(element.state().trouble.unwrap(), "can't switch the element: no such secret");
+    assert_eq!(element.state().error.unwrap(), "can't switch the element: no such secret");
 
     element.follow(Some(&spec), None, open);
     element.set(true);
-    eventually("it has failed", || element.state().trouble.is_some()).await;
-    let ElementState { on, maybe_on, trouble } = element.state();
+    eventually("it has failed", || element.state().error.is_some()).await;
+    let ElementState { on, maybe_on, error: trouble } = element.state();
     let error = trouble.unwrap();
     assert!(
         !on && maybe_on && error.contains("may be on") && error.contains("500") && !error.contains("hidden"),
@@ -183,8 +183,8 @@ async fn a_command_s_arguments_are_in_no_trouble() {
     let argv = vec!["false".to_owned(), "sesame".to_owned()];
     let mut element = Element::default();
     element.follow(Some(&declared(SwitchSpec::Command { on: argv.clone(), off: argv })), None, open);
-    eventually("it has failed", || element.state().trouble.is_some()).await;
-    let error = element.state().trouble.unwrap();
+    eventually("it has failed", || element.state().error.is_some()).await;
+    let error = element.state().error.unwrap();
     assert!(error.contains("`false` ended with") && !error.contains("sesame"), "{error}");
 }
 
@@ -206,7 +206,7 @@ async fn a_plug_that_rejects_the_request_is_known_to_be_off() {
     let mut element = Element::default();
     element.follow(Some(&spec), None, open);
     element.set(true);
-    eventually("it has failed", || element.state().trouble.is_some()).await;
+    eventually("it has failed", || element.state().error.is_some()).await;
     assert!(!element.state().maybe_on, "{:?}", element.state());
 }
 
@@ -238,7 +238,7 @@ async fn mosquitto_s_plug_follows_after_an_outage_and_goes_off_by_the_will() {
 
     drop(plug);
     server.kill().unwrap();
-    eventually("it has failed", || element.state().trouble.is_some()).await;
+    eventually("it has failed", || element.state().error.is_some()).await;
     assert!(!element.state().on && element.state().maybe_on);
 
     server.restart().unwrap();

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use thermidor_host::cpu_cgroup::CpuGroup;
 use thermidor_host::durable_file;
 use thermidor_host::paths::Paths;
-use thermidor_machine::filler_floors::{ENDS, SILENCE_MAX};
+use thermidor_machine::filler_floors::{ENDS, SILENCE_TIMEOUT};
 use thermidor_model::ServiceName;
 use thermidor_radiator::Measured;
 use thermidor_services::docker::{Cgroup, Engine, cgroup_of};
@@ -55,8 +55,7 @@ enum WorkerJob {
     Removed,
 }
 
-#[deprecated = "Worker=>FillerWorker"]
-pub(super) struct Worker {
+pub(super) struct FillerWorker {
     name: ServiceName,
     engine: Engine,
     folders: BoincFolders,
@@ -74,7 +73,7 @@ pub(super) struct Worker {
     error: Option<String>,
 }
 
-impl Worker {
+impl FillerWorker {
     pub fn new(engine: Engine, paths: &Paths, name: ServiceName) -> Self {
         let folders = worker::folders(paths, &name);
         Self {
@@ -223,7 +222,7 @@ impl Worker {
         let (mean, at) = self.mean_cores;
         self.mean_cores = (mean + (cores - mean) * ((now - at).as_secs_f64().min(20.0) / MEAN_WINDOW_S), now);
         self.folders.set_tasks(tasks_for(self.mean_cores.0))?;
-        self.folders.renew(SILENCE_MAX)
+        self.folders.renew(SILENCE_TIMEOUT)
     }
 
     /// Stops an image's container. BOINC's container ends by itself once its lease is removed.
@@ -316,7 +315,7 @@ async fn start(engine: Engine, folders: BoincFolders, work: Work) -> anyhow::Res
 
 async fn read_log(engine: Engine, name: ServiceName) -> anyhow::Result<WorkerJob> {
     let log = engine.filler_logs(&name, LOG_LINES).await;
-    Ok(WorkerJob::Read(boinc::last_words(&log.context("BOINC gets no work from its project")?)))
+    Ok(WorkerJob::Read(boinc::last_project_message(&log.context("BOINC gets no work from its project")?)))
 }
 
 async fn remove(engine: Engine, name: ServiceName, folders: BoincFolders) -> anyhow::Result<WorkerJob> {

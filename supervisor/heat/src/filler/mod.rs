@@ -18,7 +18,7 @@ pub use wanted::{Filling, RunningService, Wanted};
 
 use crate::shared::{Lane, LaneShare, SharedHeat};
 use child::{ChildRole, FillerChild};
-use container::Worker;
+use container::FillerWorker;
 use crawling::Crawling;
 use elastic::{ElasticServices, is_crawler};
 use feedback::{Appetite, Consumer, Feedback, Moment};
@@ -46,7 +46,7 @@ pub struct Filler {
     engine: Engine,
     paths: Paths,
     /// The workers that are declared, or not removed yet.
-    workers: BTreeMap<ServiceName, Worker>,
+    workers: BTreeMap<ServiceName, FillerWorker>,
     lanes: JobLanes,
     crawling: Crawling,
     floors: FloorsFile,
@@ -60,7 +60,8 @@ pub struct Filler {
 impl Filler {
     /// Makes the filler, without starting any process.
     pub fn new(engine: Engine, paths: Paths) -> Self {
-        let installed_worker = |name: ServiceName| (name.clone(), Worker::new(engine.clone(), &paths, name));
+        let installed_worker =
+            |name: ServiceName| (name.clone(), FillerWorker::new(engine.clone(), &paths, name));
         Self {
             feedback: Feedback::default(),
             elastic: ElasticServices::default(),
@@ -98,7 +99,7 @@ impl Filler {
     /// [`PowerMeter::count_filler`]: crate::sensor::PowerMeter::count_filler
     pub fn cpu(&self) -> Duration {
         self.load.cpu().unwrap_or_default()
-            + self.workers.values().filter_map(Worker::cpu).sum::<Duration>()
+            + self.workers.values().filter_map(FillerWorker::cpu).sum::<Duration>()
             + self.lanes.cpu()
     }
 
@@ -108,8 +109,8 @@ impl Filler {
     /// home declares no filler, which costs nothing, and undoes what an earlier declaration has left.
     pub async fn follow(&mut self, wanted: Wanted<'_>) -> Filling {
         let now = Instant::now();
-        let mut troubles = Vec::new();
-        self.elastic.observe(&wanted, now, &mut troubles);
+        let mut errors = Vec::new();
+        self.elastic.observe(&wanted, now, &mut errors);
         self.adopt_workers(&wanted);
 
         // Each consumer's use during the last round is measured.
@@ -140,10 +141,10 @@ impl Filler {
         let position_of = |taker: Taker| queue.iter().position(|entry| *entry == taker);
         let quota = |taker| position_of(taker).map_or(0.0, |at| quotas[at]);
         for name in self.elastic.names() {
-            self.elastic.grant(&name, quota(Taker::Service(name.clone())), &mut troubles);
+            self.elastic.grant(&name, quota(Taker::Service(name.clone())), &mut errors);
         }
         for (name, worker) in &mut self.workers {
-            worker.follow(&wanted, quota(Taker::Worker(name.clone())), load.used, now, &mut troubles).await;
+            worker.follow(&wanted, quota(Taker::Worker(name.clone())), load.used, now, &mut errors).await;
         }
 
         for lane in [Lane::Home, Lane::Friends, Lane::Anyway] {
@@ -167,7 +168,7 @@ impl Filler {
             };
             let given = LaneShare { core_w, cores, room_cores, is_forbidden, ..LaneShare::default() };
             if let Err(e) = self.lanes.grant(lane, given) {
-                troubles.push(format!("can't set the quota of jobs: {e}"));
+                errors.push(format!("can't set the quota of jobs: {e}"));
             }
         }
 
@@ -176,18 +177,18 @@ impl Filler {
         let steady_w = moment.steady_w(&consumers) - crawlers_w;
         self.steer_crawlers(&wanted, moment.wanted_w - steady_w, steady_w + crawlers_w > wanted.limit_w, now);
 
-        self.order_watch(&wanted, &mut troubles).await;
+        self.order_watch(&wanted, &mut errors).await;
         self.load_error = self.make_load(load_cores, now).await.err();
-        troubles.extend(self.load_error.clone());
+        errors.extend(self.load_error.clone());
 
         let useful_cores: f64 = workers.values().chain(&lanes).map(|consumer| consumer.used).sum();
-        let meter_fails = !wanted.measured.is_known && wanted.measured.trouble.is_some();
+        let meter_fails = !wanted.measured.is_known && wanted.measured.problem.is_some();
         Filling {
             given: given(&wanted, moment.watts_of(useful_cores), moment.watts_of(load.used)),
             steady_w,
             reachable_w: if meter_fails { moment.measured_w } else { moment.reachable_w(&consumers) },
             element_is_watched: wanted.element.is_some() && self.watch.has_answered(),
-            troubles,
+            errors,
         }
     }
 
@@ -197,16 +198,16 @@ impl Filler {
         for name in wanted.workers.keys() {
             self.workers
                 .entry(name.clone())
-                .or_insert_with(|| Worker::new(self.engine.clone(), &self.paths, name.clone()));
+                .or_insert_with(|| FillerWorker::new(self.engine.clone(), &self.paths, name.clone()));
         }
     }
 
     /// Saves the floors, and sends the watch all that it must end if the daemon dies.
     async fn order_watch(&mut self, wanted: &Wanted<'_>, troubles: &mut Vec<String>) {
-        let of_workers = self.workers.values().filter_map(Worker::floor);
+        let of_workers = self.workers.values().filter_map(FillerWorker::floor);
         let order = FillerOrder {
             floors: self.elastic.floors().into_iter().chain(of_workers).chain(self.lanes.floors()).collect(),
-            lease: self.workers.values().find_map(Worker::lease),
+            lease: self.workers.values().find_map(FillerWorker::lease),
             element: wanted.element.clone(),
             ..FillerOrder::default()
         };

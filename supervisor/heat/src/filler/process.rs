@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use thermidor_host::durable_file;
 use thermidor_machine::filler_floors;
-use thermidor_machine::filler_floors::{Floor, SILENCE_MAX};
+use thermidor_machine::filler_floors::{Floor, SILENCE_TIMEOUT};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
@@ -92,12 +92,12 @@ pub(super) struct FillerOrder {
     pub lease: Option<PathBuf>,
     /// The element to switch off.
     pub element: Option<Switch>,
-    /// A shorter time than [`SILENCE_MAX`].
+    /// A shorter time than [`SILENCE_TIMEOUT`].
     pub silence_ms: Option<u64>,
 }
 
 impl FillerOrder {
     pub fn silence_max(&self) -> Duration {
-        self.silence_ms.map_or(SILENCE_MAX, Duration::from_millis).min(SILENCE_MAX)
+        self.silence_ms.map_or(SILENCE_TIMEOUT, Duration::from_millis).min(SILENCE_TIMEOUT)
     }
 }

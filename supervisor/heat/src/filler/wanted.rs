@@ -59,6 +59,5 @@ pub struct Filling {
     pub reachable_w: f64,
     /// Whether a process will switch [`Wanted::element`] off if the daemon dies. That takes one round.
     pub element_is_watched: bool,
-    #[deprecated = "troubles=>errors"]
-    pub troubles: Vec<String>,
+    pub errors: Vec<String>,
 }

@@ -16,7 +16,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_api::CommandError;
-use thermidor_api::history::{HistoryPiece, HistoryPoint, KEPT_MS, PIECE_MS, PointMean, STEP_MS};
+use thermidor_api::history::{CHUNK_MS, HistoryChunk, HistoryPoint, KEPT_MS, PointMean, STEP_MS};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::slowness;
 use thermidor_model::name::UnixMs;
@@ -42,7 +42,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a radiator may take to send its last minutes for a [`curve`].
 const CURVE_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// Requests the points that a member has of one radiator, for [`PIECE_MS`] at most.
+/// Requests the points that a member has of one radiator, for [`CHUNK_MS`] at most.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ReadHistory {
     radiator: RadiatorName,
@@ -112,9 +112,8 @@ async fn on_disk<T: Send + 'static>(
         .with_context(|| format!("the history of {radiator}"))
 }
 
-#[deprecated = "answer=>handle"]
-pub async fn answer(data: &Path, heat: &SharedHeat, mut request: ReadHistory) -> anyhow::Result<RawBytes> {
-    request.span.end = request.span.end.min(request.span.start.saturating_add(PIECE_MS));
+pub async fn handle(data: &Path, heat: &SharedHeat, mut request: ReadHistory) -> anyhow::Result<RawBytes> {
+    request.span.end = request.span.end.min(request.span.start.saturating_add(CHUNK_MS));
 
     // The memory is read first, because a point that leaves it meanwhile is on the disk by then.
     let recent = heat.lock().history.points(&request);
@@ -137,13 +136,12 @@ fn radiators(state: &State) -> impl Iterator<Item = (NodeId, &RadiatorName)> {
 }
 
 /// Merges what all responding radiators have of one radiator, which may have left the home. It needs no leader.
-#[deprecated = "piece=>read_chunk"]
-pub async fn piece(
+pub async fn read_chunk(
     node: &Node,
     state: &State,
     radiator: RadiatorName,
     span: Range<UnixMs>,
-) -> Result<HistoryPiece, CommandError> {
+) -> Result<HistoryChunk, CommandError> {
     let own = state.node(&radiator);
     let request = &ReadHistory { radiator, span, to_the_present: true };
     let mut responses = join_all(
@@ -162,7 +160,7 @@ pub async fn piece(
     let is_current = responses.iter().any(|(id, response)| Some(*id) == own && response.is_ok());
     let points = responses.into_iter().flat_map(|(_, response)| response.unwrap_or_default());
     let by_time: BTreeMap<UnixMs, HistoryPoint> = points.map(|point| (point.at_ms, point)).collect();
-    Ok(HistoryPiece { points: by_time.into_values().collect(), is_current })
+    Ok(HistoryChunk { points: by_time.into_values().collect(), is_current })
 }
 
 /// Returns means over steps that count from the span's start, from this radiator's copy. It hardly waits for the
@@ -191,8 +189,8 @@ pub async fn curve(
     let mut add = |point: HistoryPoint| {
         means.entry(point.at_ms - (point.at_ms - span.start) % step_ms).or_default().add(&point, 1.0);
     };
-    for from_ms in (kept.start..copied_until_ms).step_by(PIECE_MS as usize) {
-        let read = answer(data, heat, request_for(from_ms..copied_until_ms)).await;
+    for from_ms in (kept.start..copied_until_ms).step_by(CHUNK_MS as usize) {
+        let read = handle(data, heat, request_for(from_ms..copied_until_ms)).await;
         let RawBytes(bytes) = read.map_err(|error| CommandError::new(format!("can't read {error:#}")))?;
         let points = record::decode(&bytes).filter(|point| point.at_ms >= from_ms);
         BTreeMap::from_iter(points.map(|point| (point.at_ms, point))).into_values().for_each(&mut add);
@@ -277,7 +275,7 @@ async fn fetch(
     let oldest_ms = now_ms.saturating_sub(KEPT_MS);
     let mut from_ms = last_ms.map_or(oldest_ms, |at_ms| oldest_ms.max(at_ms + 1));
     while from_ms < now_ms {
-        let span = from_ms..now_ms.min(from_ms + PIECE_MS);
+        let span = from_ms..now_ms.min(from_ms + CHUNK_MS);
         from_ms = span.end;
         let points = request_points(
             node,
@@ -305,8 +303,8 @@ async fn fetch_own(
     started_ms: UnixMs,
 ) -> anyhow::Result<()> {
     let until_ms = started_ms - started_ms % STEP_MS;
-    for from_ms in (until_ms.saturating_sub(KEPT_MS)..until_ms).step_by(PIECE_MS as usize) {
-        let span = from_ms..until_ms.min(from_ms + PIECE_MS);
+    for from_ms in (until_ms.saturating_sub(KEPT_MS)..until_ms).step_by(CHUNK_MS as usize) {
+        let span = from_ms..until_ms.min(from_ms + CHUNK_MS);
         let request = ReadHistory { radiator: own.clone(), span, to_the_present: false };
         let points = request_points(node, from, &request).await?;
         on_disk(data, own, move |files| files.complete(&request.span, points)).await?;
@@ -360,7 +358,7 @@ mod tests {
         }
         let read = async |to_the_present| {
             let request = ReadHistory { radiator: salon.clone(), span: start_ms..u64::MAX, to_the_present };
-            let RawBytes(bytes) = answer(data.path(), &heat, request).await.unwrap();
+            let RawBytes(bytes) = handle(data.path(), &heat, request).await.unwrap();
             record::decode(&bytes).map(|point| point.temperature_c).collect::<Vec<_>>()
         };
         assert_eq!((read(false).await, read(true).await), (vec![Some(20.0)], vec![Some(20.0), None]));

@@ -201,7 +201,7 @@ impl AssistantBridge {
                 }
             }
             BridgeEvent::LinkChanged => {
-                let trouble = inputs.link.borrow().trouble().cloned();
+                let trouble = inputs.link.borrow().error().cloned();
                 let problem =
                     trouble.map(|it| it.context("Home Assistant").problem(ProblemCode::HomeAssistant));
                 self.shared.lock().set_problems(ProblemCode::HomeAssistant, Vec::from_iter(problem));
@@ -291,7 +291,7 @@ impl AssistantBridge {
             self.sent_silent.clear();
         } else if self.silent_due <= Instant::now() {
             self.silent_due = Instant::now() + SILENCE_CHECK_INTERVAL;
-            let Some(view) = self.leader.ask_view().await else { return };
+            let Some(view) = self.leader.query_view().await else { return };
             let wanted = states::of_silent(&self.node.state().borrow(), &view, &self.home);
             publish(&self.broker, &mut self.sent_silent, wanted);
         }

@@ -66,7 +66,7 @@ fn of_home(home: &DeviceTopics) -> Vec<Entity> {
         json!({ "name": name, "state_topic": state, "command_topic": command })
     };
     let mut mode = control("Mode", "mode");
-    mode["options"] = json!(Mode::ALL.map(Mode::word));
+    mode["options"] = json!(Mode::ALL.map(Mode::name));
     vec![("select", "mode", mode), ("switch", "summer", control("Summer", "summer"))]
 }
 
@@ -128,7 +128,7 @@ fn thermostat(heats: Heats, topics: &DeviceTopics, home: &DeviceTopics) -> Entit
     if heats == Heats::Room {
         config["temp_step"] = json!(0.5);
         config["action_topic"] = json!(topics.state("action"));
-        config["preset_modes"] = json!([Mode::Away, Mode::Holiday, Mode::Summer].map(Mode::word));
+        config["preset_modes"] = json!([Mode::Away, Mode::Holiday, Mode::Summer].map(Mode::name));
         config["preset_mode_state_topic"] = json!(home.state("preset"));
         config["preset_mode_command_topic"] = json!(home.command("mode"));
     } else {

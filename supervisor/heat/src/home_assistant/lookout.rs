@@ -17,7 +17,7 @@ use thermidor_worker::{Stopped, Worker};
 const DISCOVERY_TOPICS: [&str; 2] = ["homeassistant/+/+/config", "homeassistant/+/+/+/config"];
 
 fn watched_broker(state: &State) -> Option<MqttSpec> {
-    if state.may_tell_of_assistant() { state.spec()?.heating.mqtt.clone() } else { None }
+    if state.may_notify_of_assistant() { state.spec()?.heating.mqtt.clone() } else { None }
 }
 
 /// Listens on the declared broker for a sign of Home Assistant, and then has the home record that.
@@ -94,7 +94,7 @@ async fn notify_once_found(node: &Node, mqtt: &MqttSpec) -> anyhow::Result<()> {
         drop(state);
         wait_for_assistant(&Broker::connect(login, "thermidor-lookout", None)).await?;
     }
-    record(node, Command::TellOfHomeAssistant).await
+    record(node, Command::NotifyOfHomeAssistant).await
 }
 
 /// Waits for the first sign of Home Assistant. What a Thermidor has announced does not count.

@@ -68,7 +68,7 @@ impl BridgeRunner {
     /// Makes a new bridge, if home.yaml wants one.
     fn connect(&mut self) -> anyhow::Result<()> {
         let Some(settings) = AssistantSettings::of(&self.states.borrow_and_update(), self.node.id()) else {
-            self.shared.lock().set_troubles(ProblemCode::HomeAssistant, None);
+            self.shared.lock().set_problem_texts(ProblemCode::HomeAssistant, None);
             self.heat.lock().unstored_heat_off = None;
             return Ok(());
         };
@@ -78,7 +78,7 @@ impl BridgeRunner {
                 Ok(login) => login,
                 Err(e) => {
                     let error = format!("Home Assistant: no password for MQTT: {e:#}");
-                    self.shared.lock().set_troubles(ProblemCode::HomeAssistant, [error.clone()]);
+                    self.shared.lock().set_problem_texts(ProblemCode::HomeAssistant, [error.clone()]);
                     anyhow::bail!(error);
                 }
             };

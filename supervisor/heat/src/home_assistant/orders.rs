@@ -65,7 +65,7 @@ impl KnobOrder {
             (Knob::Heat | Knob::RadiatorMode, _) => Err("give off, heat or electric"),
             (Knob::HomeMode, NO_PRESET) => Ok(Self::Mode(Mode::Home)),
             (Knob::HomeMode, text) => {
-                Mode::from_word(text).map(Self::Mode).ok_or("give home, away, holiday or summer")
+                Mode::from_name(text).map(Self::Mode).ok_or("give home, away, holiday or summer")
             }
             (Knob::Summer, "ON") => Ok(Self::Mode(Mode::Summer)),
             (Knob::Summer, "OFF") => Ok(Self::EndSummer),

@@ -120,9 +120,9 @@ fn services(report: &Report) -> String {
 }
 
 pub fn of_home(mode: Mode, home: &DeviceTopics) -> RetainedPayloads {
-    let preset = if mode == Mode::Home { NO_PRESET } else { mode.word() };
+    let preset = if mode == Mode::Home { NO_PRESET } else { mode.name() };
     let summer = if mode == Mode::Summer { "ON" } else { "OFF" };
-    let states = [("mode", mode.word()), ("preset", preset), ("summer", summer)];
+    let states = [("mode", mode.name()), ("preset", preset), ("summer", summer)];
     states.into_iter().map(|(what, payload)| (home.state(what), payload.to_string())).collect()
 }
 

@@ -72,8 +72,8 @@ fn only_members_of_the_present_home_connect_and_only_home_yaml_withdraws_the_ent
     let mut without_member = state.clone();
     without_member.members.remove(&1);
     let from = "alpes".parse().unwrap();
-    let newer = NewerGeneration { generation: 2, since_ms: 0, from, heard_ms: 0, overruled_ms: None };
-    for silent in [without_member, State { outlived: Some(newer), ..state }] {
+    let newer = NewerGeneration { generation: 2, since_ms: 0, from, received_ms: 0, overruled_ms: None };
+    for silent in [without_member, State { newer_generation: Some(newer), ..state }] {
         assert!(AssistantSettings::of(&silent, 1).is_none() && !is_withdrawn(&silent));
     }
 }

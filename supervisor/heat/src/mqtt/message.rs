@@ -42,8 +42,7 @@ impl Link {
         matches!(self, Self::Up(_))
     }
 
-    #[deprecated = "trouble=>error"]
-    pub fn trouble(&self) -> Option<&Diagnosis> {
+    pub fn error(&self) -> Option<&Diagnosis> {
         match self {
             Self::Down(reason) => Some(reason),
             _ => None,

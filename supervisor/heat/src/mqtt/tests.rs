@@ -17,8 +17,8 @@ async fn next(messages: &mut Receiver<Message>) -> Message {
 
 async fn wait_for_error(broker: &Broker) -> String {
     let link = broker.link();
-    eventually("it is down", || link.borrow().trouble().is_some()).await;
-    link.borrow().trouble().unwrap().to_string()
+    eventually("it is down", || link.borrow().error().is_some()).await;
+    link.borrow().error().unwrap().to_string()
 }
 
 async fn listen(tls: bool) -> (TcpListener, Login) {

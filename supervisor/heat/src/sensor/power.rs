@@ -237,7 +237,7 @@ impl PowerMeter {
         let mut measured = Measured { cores, ..Measured::default() };
         match memory_free_bytes(&self.procfs.join("meminfo")) {
             Ok(bytes) => measured.memory_free_bytes = bytes,
-            Err(error) => measured.trouble = Some(error.to_string().into()),
+            Err(error) => measured.problem = Some(error.to_string().into()),
         }
 
         let before = self.last_cpu.replace((now, cpu.clone()));
@@ -262,7 +262,7 @@ impl PowerMeter {
         match power {
             Ok(Some(power)) => {
                 if self.rapl.is_some() && !self.shared && !power.measured {
-                    measured.trouble = Some(Diagnosis::new(COUNTERS_DOUBTED, COUNTERS_HINT));
+                    measured.problem = Some(Diagnosis::new(COUNTERS_DOUBTED, COUNTERS_HINT));
                 }
                 measured.is_known = true;
                 measured.is_metered = power.measured;
@@ -272,7 +272,7 @@ impl PowerMeter {
                     service_watts((power.watts - self.idle_w).max(0.0), power.busy, &used_cpu);
             }
             Ok(None) => measured.power_w = self.idle_w,
-            Err(error) => measured.trouble = Some(error.to_string().into()),
+            Err(error) => measured.problem = Some(error.to_string().into()),
         }
         measured
     }
@@ -487,7 +487,7 @@ mod tests {
             if measured.is_known {
                 share = (share + 0.6 * (50.0 - measured.power_w) / 150.0).clamp(least_share, 1.0);
             }
-            trouble = measured.trouble.map(|it| it.text);
+            trouble = measured.problem.map(|it| it.text);
         }
         (most_w, trouble)
     }

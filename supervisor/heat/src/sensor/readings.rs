@@ -41,8 +41,7 @@ pub struct Readings {
     pub chip_hot: bool,
     pub on_battery: bool,
     /// The sensors that have failed. Each text stays the same for as long as the failure lasts.
-    #[deprecated = "troubles=>problems"]
-    pub troubles: Vec<SensorProblem>,
+    pub problems: Vec<SensorProblem>,
     /// The topics that have had no value yet, but have not failed, because `stale` has not passed since their start.
     pub awaited: Vec<SensorProblem>,
     /// The doubts about values that are used all the same, so their sensors have not failed.
@@ -170,7 +169,7 @@ impl Sensors {
         open: impl Fn(&SecretName) -> anyhow::Result<String>,
     ) -> Readings {
         let mut readings = Readings::default();
-        let started = self.follow(home, radiator, open, &mut readings.troubles);
+        let started = self.follow(home, radiator, open, &mut readings.problems);
 
         let is_held_back =
             self.machine.as_ref().is_some_and(|watch| watch.state() != MachineState::default());
@@ -261,13 +260,13 @@ impl Sensors {
             readings.may_measure_plug |= *role == SensorRole::Temperature && doubts.in_plug.is_some();
             if let (Some(reason), Some(_)) = (doubts.diagnosis(adds_fees), &value) {
                 if *role == SensorRole::Price && !self.uses_doubted_price {
-                    readings.troubles.push(role.problem(reason));
+                    readings.problems.push(role.problem(reason));
                     continue;
                 }
                 readings.doubts.push(role.problem(reason));
             }
 
-            let list = if sensor.is_awaited() { &mut readings.awaited } else { &mut readings.troubles };
+            let list = if sensor.is_awaited() { &mut readings.awaited } else { &mut readings.problems };
             list.extend(problem.map(|reason| role.problem(reason)));
             values.extend(value.map(|value| (*role, value)));
         }
@@ -298,7 +297,7 @@ impl Sensors {
 
         if truth(SensorRole::Meter).is_some() {
             readings
-                .troubles
+                .problems
                 .push(SensorRole::Meter.problem("the plug reports no watts, only whether it is on"));
         }
 
@@ -307,7 +306,7 @@ impl Sensors {
             let problem = self.nights.observe(readings.surplus_w, now().minute_of_day, passed);
             if let Some(reason) = problem {
                 readings.surplus_w = None;
-                readings.troubles.push(SensorRole::Surplus.problem(reason));
+                readings.problems.push(SensorRole::Surplus.problem(reason));
             }
         } else {
             self.nights = NightWatch::default();

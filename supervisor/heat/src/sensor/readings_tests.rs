@@ -62,7 +62,7 @@ impl SensedRadiator {
 
     async fn wait_for_problem(&mut self, text: &str) -> Readings {
         self.until(|readings| {
-            readings.troubles.iter().any(|trouble| trouble.diagnosis.to_string().contains(text))
+            readings.problems.iter().any(|trouble| trouble.diagnosis.to_string().contains(text))
         })
         .await
     }
@@ -118,7 +118,7 @@ async fn a_file_is_read_until_it_is_stale() {
     date(SystemTime::now() - Duration::from_secs(90));
     assert_eq!(radiator.wait_for_problem("expired after 60 s").await.temperature_c, None);
     date(SystemTime::now() + Duration::from_secs(3600));
-    assert!(radiator.temperature(19.5).await.troubles.is_empty());
+    assert!(radiator.temperature(19.5).await.problems.is_empty());
 
     fs::write(&path, "1".repeat(RESPONSE_BYTES_MAX + 1)).unwrap();
     assert_eq!(radiator.wait_for_problem("longer than").await.temperature_c, Some(19.5));
@@ -157,10 +157,10 @@ async fn nobody_waits_for_sensors_that_hang_and_they_are_ended() {
     radiator.home.outdoor = Some(http(http_device(|_| None).await));
     assert_eq!(radiator.read().await, Readings::default());
 
-    let readings = radiator.until(|readings| readings.troubles.len() == 2).await;
+    let readings = radiator.until(|readings| readings.problems.len() == 2).await;
     assert!(
         readings
-            .troubles
+            .problems
             .iter()
             .all(|problem| problem.diagnosis.to_string().contains("did not answer within 5 s")),
         "{readings:?}"
@@ -192,11 +192,11 @@ async fn a_token_is_sent_to_its_server_alone_is_in_no_error_and_counts_when_it_c
 
     let mut radiator = SensedRadiator::new(with_login(url.clone()));
     radiator.secret = "wrong";
-    assert!(!radiator.wait_for_problem("401").await.troubles[0].diagnosis.to_string().contains("wrong"));
+    assert!(!radiator.wait_for_problem("401").await.problems[0].diagnosis.to_string().contains("wrong"));
 
     radiator.secret = "two\nparts";
     assert!(
-        !radiator.wait_for_problem("the secret ha must be a single line").await.troubles[0]
+        !radiator.wait_for_problem("the secret ha must be a single line").await.problems[0]
             .diagnosis
             .to_string()
             .contains("parts")
@@ -214,7 +214,7 @@ async fn a_password_in_a_url_is_in_no_trouble() {
         let url = serve_response(status, "tepid").await;
         let with_password = format!("{}/sesame?password=sesame", url.replace("://", "://ada:sesame@"));
         let readings = SensedRadiator::new(Some(http(with_password))).wait_for_problem(&url).await;
-        assert!(!readings.troubles[0].diagnosis.to_string().contains("sesame"), "{readings:?}");
+        assert!(!readings.problems[0].diagnosis.to_string().contains("sesame"), "{readings:?}");
     }
 }
 
@@ -227,7 +227,7 @@ async fn a_command_s_arguments_are_in_no_trouble() {
         (["sh", "-c", "head -c 100000 /dev/zero # sesame"], "the answer of sh is longer"),
     ] {
         let readings = SensedRadiator::new(Some(command(&argv))).wait_for_problem(text).await;
-        assert!(!readings.troubles[0].diagnosis.to_string().contains("sesame"), "{readings:?}");
+        assert!(!readings.problems[0].diagnosis.to_string().contains("sesame"), "{readings:?}");
     }
 }
 
@@ -281,12 +281,12 @@ async fn a_doubtful_price_is_refused_until_home_yaml_settles_it_unless_the_home_
         radiator.sensors.uses_doubted_price = true;
         let price = Some(0.25 + add.unwrap_or(0.0));
         let inherited = radiator.until(|readings| readings.prices.at(unix_ms(), 0) == price).await;
-        assert_eq!((inherited.troubles.len(), inherited.doubts.len()), (0, usize::from(line.is_some())));
+        assert_eq!((inherited.problems.len(), inherited.doubts.len()), (0, usize::from(line.is_some())));
 
         radiator.sensors.uses_doubted_price = false;
         let new = radiator.read().await;
         assert_eq!(new.prices == Prices::Unknown, line.is_some(), "{message}");
-        assert!(line.is_none_or(|line| new.troubles[0].diagnosis.to_string().contains(line)), "{new:?}");
+        assert!(line.is_none_or(|line| new.problems[0].diagnosis.to_string().contains(line)), "{new:?}");
     }
 }
 
@@ -303,8 +303,8 @@ async fn the_regulator_hears_that_a_temperature_may_be_that_of_a_plug() {
 #[tokio::test]
 async fn only_the_test_of_a_sensor_shows_what_its_command_wrote_to_standard_error() {
     let mut radiator = SensedRadiator::new(Some(command(&["sh", "-c", "echo sesame >&2; exit 3"])));
-    let readings = radiator.until(|readings| !readings.troubles.is_empty()).await;
-    assert!(!readings.troubles[0].diagnosis.to_string().contains("sesame"), "{readings:?}");
+    let readings = radiator.until(|readings| !readings.problems.is_empty()).await;
+    assert!(!readings.problems[0].diagnosis.to_string().contains("sesame"), "{readings:?}");
     assert_eq!(radiator.sensors.list(&readings, None).tests()[0].message.as_deref(), Some("sesame\n"));
 }
 
@@ -349,13 +349,13 @@ async fn mosquitto_s_topics_survive_a_wrong_password_garbage_and_its_death() {
         "`case`: the last reading of the topic case expired after 600 s",
     ];
     assert_eq!(
-        readings.troubles.iter().map(|trouble| trouble.diagnosis.to_string()).collect::<Vec<_>>(),
+        readings.problems.iter().map(|trouble| trouble.diagnosis.to_string()).collect::<Vec<_>>(),
         troubles
     );
-    assert_eq!(readings.troubles[0].sensor, super::SensorRole::Temperature);
+    assert_eq!(readings.problems[0].sensor, super::SensorRole::Temperature);
 
     broker.publish("salon", "19.5", false).unwrap();
-    assert_eq!(radiator.temperature(19.5).await.troubles, readings.troubles[1..]);
+    assert_eq!(radiator.temperature(19.5).await.problems, readings.problems[1..]);
     for _ in 0..2 {
         broker.publish("salon", "oops", false).unwrap();
     }
@@ -408,7 +408,7 @@ async fn mosquitto_s_silent_topic_is_awaited_until_its_stale_has_passed() {
         .await;
 
     let readings = radiator.wait_for_problem("`outdoor`: the topic outdoor has had no message").await;
-    assert_eq!((readings.troubles.len(), readings.awaited.len()), (1, 2), "{readings:?}");
+    assert_eq!((readings.problems.len(), readings.awaited.len()), (1, 2), "{readings:?}");
     assert!(
         readings.awaited[0]
             .diagnosis

@@ -200,7 +200,7 @@ fn a_machine_is_measured_with_its_services_and_its_memory() {
     let begun = Instant::now();
     let mut meter = PowerMeter::new(dir.path(), dir.path());
     let first = meter.measure_at(begun, DECLARED_W, &cpu(1000));
-    assert_eq!((first.power_w, first.memory_free_bytes, first.trouble), (0.0, 2 << 20, None));
+    assert_eq!((first.power_w, first.memory_free_bytes, first.problem), (0.0, 2 << 20, None));
 
     stat(dir.path(), 200, 200);
     let next = meter.measure_at(begun + Duration::from_secs(1), DECLARED_W, &cpu(1500));
@@ -208,7 +208,7 @@ fn a_machine_is_measured_with_its_services_and_its_memory() {
 
     fs::remove_file(dir.path().join("stat")).unwrap();
     let lost = meter.measure_at(begun + Duration::from_secs(2), DECLARED_W, &cpu(2000));
-    assert!(lost.power_w == 0.0 && lost.trouble.unwrap().text.ends_with("stat"));
+    assert!(lost.power_w == 0.0 && lost.problem.unwrap().text.ends_with("stat"));
 }
 
 #[test]

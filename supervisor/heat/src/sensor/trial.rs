@@ -41,7 +41,7 @@ pub struct SensorList {
 
 impl SensorList {
     pub fn tests(&self) -> Vec<SensorTest> {
-        let troubles = || self.readings.troubles.iter().chain(&self.readings.awaited);
+        let troubles = || self.readings.problems.iter().chain(&self.readings.awaited);
         let running = self.running.iter().map(|(role, sensor)| {
             let (source, received) = sensor.last_message();
             let (value, _) = sensor.latest();
@@ -66,7 +66,7 @@ impl SensorList {
                 value: value.map(|value| self.describe(role.quantity(), &value)),
                 field: place.clone().and_then(Result::ok).filter(|place| !place.is_empty()),
                 ignored: place.and_then(Result::err).map(|flaw| flaw.to_string()).or(doubted),
-                trouble: problem.map(|problem| problem.diagnosis.to_string()),
+                problem: problem.map(|problem| problem.diagnosis.to_string()),
                 warning: doubt.map(|doubt| doubt.diagnosis.to_string()),
             }
         });
@@ -74,7 +74,7 @@ impl SensorList {
         let unstarted = troubles().filter(|trouble| !self.running.contains_key(&trouble.sensor));
         let unstarted = unstarted.map(|trouble| SensorTest {
             key: trouble.sensor.key().to_owned(),
-            trouble: Some(trouble.diagnosis.to_string()),
+            problem: Some(trouble.diagnosis.to_string()),
             ..SensorTest::default()
         });
         running.chain(unstarted).collect()
@@ -114,8 +114,7 @@ fn describe_prices(prices: &Prices) -> String {
 }
 
 /// Queries the sensors of one radiator, or of all that are declared. It needs no leader.
-#[deprecated = "ask=>query_sensors"]
-pub async fn ask(
+pub async fn query_sensors(
     node: &Node,
     state: &State,
     only: Option<RadiatorName>,

@@ -117,11 +117,11 @@ impl HeatSources {
     }
 
     pub fn meter_error(&self) -> Option<&Diagnosis> {
-        self.measured.trouble.as_ref()
+        self.measured.problem.as_ref()
     }
 
     pub fn filler_errors(&self) -> &[String] {
-        &self.filling.troubles
+        &self.filling.errors
     }
 
     /// Makes filler and element follow a decision. If a round was due, returns the time over which it has measured.
@@ -205,13 +205,13 @@ impl HeatSources {
 
     fn running(&self, state: &State) -> Vec<RunningService> {
         let found = self.shared.lock();
-        let containers = found.containers().iter().filter(|(_, container)| container.found.running);
+        let containers = found.containers().iter().filter(|(_, container)| container.status.running);
         let running = containers.filter_map(|(name, container)| {
             let here = state.services.get(name).filter(|service| service.active == Some(self.node.id()));
-            let health = found.service(name).probe().filter(|health| health.is_about(&container.found));
+            let health = found.service(name).probe().filter(|health| health.is_about(&container.status));
             Some(RunningService {
                 name: name.clone(),
-                pid: container.found.pid?,
+                pid: container.status.pid?,
                 // During a start a probe that fails has no verdict.
                 healthy: health.map(|health| health.healthy() == Some(true)),
                 // A stop for a backup or for a new container leaves the phase as it is.
@@ -260,7 +260,7 @@ fn fault_of(element: &ElementState) -> Option<ElementFault> {
     match (element.on, element.maybe_on) {
         (true, _) => None,
         (false, true) => Some(ElementFault::MayBeOn),
-        (false, false) => element.trouble.as_ref().map(|_| ElementFault::StaysOff),
+        (false, false) => element.error.as_ref().map(|_| ElementFault::StaysOff),
     }
 }
 
@@ -271,7 +271,7 @@ mod tests {
     #[test]
     fn a_plug_that_fails_is_a_fault_and_one_that_is_off_is_none() {
         let fault = |on, maybe_on, trouble: Option<&str>| {
-            fault_of(&ElementState { on, maybe_on, trouble: trouble.map(String::from) })
+            fault_of(&ElementState { on, maybe_on, error: trouble.map(String::from) })
         };
         assert_eq!([fault(true, true, None), fault(false, false, None)], [None, None]);
         assert_eq!(fault(false, true, Some("no answer")), Some(ElementFault::MayBeOn));

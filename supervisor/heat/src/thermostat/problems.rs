@@ -61,7 +61,7 @@ impl Findings<'_> {
     /// Returns the problems that are worth a message.
     fn failures(&self, radiator: &str) -> Vec<Problem> {
         let mut all = Vec::new();
-        for problem in &self.readings.troubles {
+        for problem in &self.readings.problems {
             let hint = format!(
                 "check the sensor's battery and connection, then run `thermidor sensor test {radiator}`"
             );
@@ -69,7 +69,7 @@ impl Findings<'_> {
         }
         all.extend(self.faults.iter().copied().map(of_fault));
 
-        if let Some(text) = &self.element.trouble {
+        if let Some(text) = &self.element.error {
             let (aspect, hint) = if self.element.maybe_on {
                 (MAY_BE_ON, "unplug the heater, then check its plug and `element:` in home.yaml")
             } else {
@@ -221,11 +221,11 @@ mod tests {
     #[test]
     fn each_finding_has_its_id_its_delays_and_a_hint_apart_from_its_text() {
         let troubles = vec![trouble(SensorRole::Outdoor), trouble(SensorRole::Price)];
-        let readings = Readings { troubles, ..Readings::default() };
+        let readings = Readings { problems: troubles, ..Readings::default() };
         let filler = ["can't start BOINC".to_owned()];
         let findings = Findings {
             faults: &[HeatFault::MayFreeze],
-            element: ElementState { on: false, maybe_on: true, trouble: Some("no answer".into()) },
+            element: ElementState { on: false, maybe_on: true, error: Some("no answer".into()) },
             plug: Some(PlugFault::GivesNoHeat),
             filler: &filler,
             ..findings(&readings)
@@ -250,9 +250,9 @@ mod tests {
     #[test]
     fn an_awaited_reading_is_no_failure_but_cures_none() {
         let mut state = home_of(1);
-        let failed = Readings { troubles: vec![trouble(SensorRole::Temperature)], ..Readings::default() };
+        let failed = Readings { problems: vec![trouble(SensorRole::Temperature)], ..Readings::default() };
         let failure = findings(&failed).problems(&state, "salon").remove(0);
-        let restarted = Readings { awaited: failed.troubles, ..Readings::default() };
+        let restarted = Readings { awaited: failed.problems, ..Readings::default() };
 
         let awaited = findings(&restarted).problems(&state, "salon").remove(0);
         assert!(!awaited.needs_a_person() && awaited.delays.is_none() && awaited.id() != failure.id());

@@ -15,7 +15,7 @@ mod unconfined;
 mod unguarded;
 
 pub use fence_targets::FenceRegistry;
-pub use pause_rules::{LAST_WAIT, PauseRules};
+pub use pause_rules::{PAUSE_GRACE_PERIOD, PauseRules};
 pub use protocol::{Call, GuardClient, GuardReply, StatusLease, StatusReply};
 pub use realtime::raise;
 pub use run::{GuardError, run};

@@ -11,8 +11,7 @@ use thermidor_model::lease::LeaseScope;
 use tokio::task::JoinSet;
 
 /// How long a pause may still last once it is known to block the machine's shutdown or the daemon's restart.
-#[deprecated = "LAST_WAIT=>PAUSE_GRACE_PERIOD"]
-pub const LAST_WAIT: Duration = Duration::from_secs(5);
+pub const PAUSE_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// How often the machine is examined during a pause.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -62,7 +61,7 @@ impl PauseWatch {
                 .spawn_blocking(move || daemon_pid.is_some_and(is_stuck_dying) || systemd::is_stopping());
         }
 
-        self.urgent_since.is_some_and(|since| now - since >= stretched_less(LAST_WAIT))
+        self.urgent_since.is_some_and(|since| now - since >= stretched_less(PAUSE_GRACE_PERIOD))
     }
 }
 

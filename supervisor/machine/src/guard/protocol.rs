@@ -22,7 +22,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "call", rename_all = "kebab-case")]
 pub enum Call {
-    /// The daemon is alive. It sends this more often than `daemon_absent_max_ms`.
+    /// The daemon is alive. It sends this more often than `daemon_absent_timeout_ms`.
     Hello,
     /// Replaces the rules for pauses.
     PauseRules(PauseRules),
@@ -81,8 +81,8 @@ pub enum GuardReply {
     Done,
     /// The call was refused.
     Refused {
-        #[deprecated = "why=>reason"]
-        why: String,
+        #[serde(rename = "why")]
+        reason: String,
     },
     Status(StatusReply),
 }
@@ -99,12 +99,12 @@ pub struct StatusReply {
     pub daemon_alive: bool,
     /// Milliseconds since the leader last answered, or `None` if it never has.
     pub answered_ago_ms: Option<u64>,
-    #[deprecated = "troubles=>problems"]
-    pub troubles: Vec<String>,
+    #[serde(rename = "troubles")]
+    pub problems: Vec<String>,
     /// Why the floating address can't be added or removed. This is in the list of problems too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[deprecated = "address_trouble=>address_problem"]
-    pub address_trouble: Option<String>,
+    #[serde(rename = "address_trouble")]
+    pub address_problem: Option<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,8 +113,8 @@ pub struct StatusLease {
     pub name: String,
     pub epoch: u64,
     /// How much longer the lease is valid, or 0 if it is being fenced.
-    #[deprecated = "left_ms=>remaining_ms"]
-    pub left_ms: u64,
+    #[serde(rename = "left_ms")]
+    pub remaining_ms: u64,
     /// What would be killed.
     pub cgroup: Option<PathBuf>,
     /// The container's first process.

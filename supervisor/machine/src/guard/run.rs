@@ -2,7 +2,7 @@
 
 use super::fence_targets::{FenceRegistry, RegisteredService};
 use super::mute_keeper::{LiveServices, MuteKeeper};
-use super::pause_rules::{LAST_WAIT, PauseWatch};
+use super::pause_rules::{PAUSE_GRACE_PERIOD, PauseWatch};
 use super::protocol::{Call, GuardReply, StatusLease, StatusReply};
 use super::socket::{self, PendingCall};
 use super::unconfined::kill_confined;
@@ -346,7 +346,7 @@ impl Guard {
     /// At a shutdown no guard follows, so a lease that runs out must end, or its volume could not be unmounted. A lease
     /// that is still held gets its time for a clean unmount.
     async fn outlast_leases(&mut self) {
-        let deadline = Instant::now() + stretched_less(2 * LAST_WAIT);
+        let deadline = Instant::now() + stretched_less(2 * PAUSE_GRACE_PERIOD);
         loop {
             self.tick();
             let now = boottime_ns();
@@ -457,7 +457,7 @@ impl Guard {
                 // This process may have stood still since its last tick, and not every lease may be renewed after that.
                 self.tick();
                 let paused = self.paused(boottime_ns());
-                let changes = self.holder.granted(sent_ns, boottime_ns(), &grant);
+                let changes = self.holder.handle_grant(sent_ns, boottime_ns(), &grant);
                 self.apply(changes);
                 for (right, epoch) in paused {
                     if self.holder.holds(&right, epoch, boottime_ns()) {
@@ -487,7 +487,7 @@ impl Guard {
                     tracing::warn!(%right, epoch, "pausing it, because its lease was not renewed");
                     continue;
                 }
-                HolderAction::Fence { right, epoch, why } => {
+                HolderAction::Fence { right, epoch, reason: why } => {
                     tracing::warn!(%right, epoch, why, "fencing a lost lease");
                     (right, PageLease { epoch: *epoch, until_ns: 0 })
                 }
@@ -526,7 +526,7 @@ impl Guard {
                 let place = registered.place.clone();
                 self.kill(service, epoch, place);
             }
-            None => self.holder.fenced(&LeaseScope::Service(service), epoch),
+            None => self.holder.record_fenced(&LeaseScope::Service(service), epoch),
         }
         self.is_request_due = true;
     }
@@ -547,7 +547,7 @@ impl Guard {
             Ok(()) => {
                 tracing::info!(%service, epoch, "fenced: none of its processes run any longer");
                 self.kill_error = None;
-                self.holder.fenced(&LeaseScope::Service(service), epoch);
+                self.holder.record_fenced(&LeaseScope::Service(service), epoch);
                 self.is_request_due = true;
             }
             Err(e) => {
@@ -600,11 +600,11 @@ impl Guard {
                 if let LeaseStatus::Fencing { epoch } =
                     self.holder.status(&LeaseScope::Address, boottime_ns())
                 {
-                    self.holder.fenced(&LeaseScope::Address, epoch);
+                    self.holder.record_fenced(&LeaseScope::Address, epoch);
                     self.is_request_due = true;
                 }
             }
-            AddressStatus::Trouble(why) => {
+            AddressStatus::Failed(why) => {
                 if self.address_error.as_ref() != Some(&why) {
                     tracing::warn!(%why, "can't add or remove the floating address");
                 }
@@ -616,7 +616,7 @@ impl Guard {
     fn handle_call(&mut self, call: Call) -> GuardReply {
         let now = boottime_ns();
         if call != Call::Status {
-            self.holder.daemon_answered(now);
+            self.holder.record_daemon_response(now);
         }
 
         let result = match call {
@@ -662,7 +662,7 @@ impl Guard {
 
         match result {
             Ok(()) => GuardReply::Done,
-            Err(why) => GuardReply::Refused { why },
+            Err(reason) => GuardReply::Refused { reason },
         }
     }
 
@@ -724,7 +724,7 @@ impl Guard {
 
     fn status(&self, now: u64) -> StatusReply {
         let lease = |scope: &LeaseScope| {
-            let (epoch, left_ms) = match self.holder.status(scope, now) {
+            let (epoch, remaining_ms) = match self.holder.status(scope, now) {
                 LeaseStatus::Held { epoch, until_ns } => (epoch, until_ns.saturating_sub(now) / NS_PER_MS),
                 LeaseStatus::Fencing { epoch } => (epoch, 0),
                 LeaseStatus::Paused { .. } | LeaseStatus::None => return None,
@@ -736,7 +736,7 @@ impl Guard {
             Some(StatusLease {
                 name: page_name(scope).to_string(),
                 epoch,
-                left_ms,
+                remaining_ms,
                 cgroup: registered.and_then(|r| r.place.cgroup().map(Path::to_owned)),
                 pid: registered.and_then(|r| r.pid),
             })
@@ -753,8 +753,8 @@ impl Guard {
                 .collect(),
             daemon_alive: self.holder.daemon_alive(now),
             answered_ago_ms: self.answered_ns.map(|at| now.saturating_sub(at) / NS_PER_MS),
-            troubles: problems.into_iter().flatten().cloned().chain(leader_error).collect(),
-            address_trouble: self.address_error.clone(),
+            problems: problems.into_iter().flatten().cloned().chain(leader_error).collect(),
+            address_problem: self.address_error.clone(),
         }
     }
 }

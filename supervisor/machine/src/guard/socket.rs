@@ -73,7 +73,7 @@ async fn serve(stream: UnixStream, calls: &mpsc::Sender<PendingCall>) -> io::Res
                 sent.map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))?;
                 receive.await.map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))?
             }
-            Err(e) => GuardReply::Refused { why: format!("invalid request: {e}") },
+            Err(e) => GuardReply::Refused { reason: format!("invalid request: {e}") },
         };
 
         let mut encoded = serde_json::to_vec(&reply)?;

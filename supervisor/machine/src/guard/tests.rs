@@ -253,7 +253,7 @@ impl Guarded {
 
     async fn refused(&mut self, call: Call) -> String {
         match self.client.call(&call).await.unwrap() {
-            GuardReply::Refused { why } => why,
+            GuardReply::Refused { reason } => reason,
             other => panic!("{call:?}: {other:?}"),
         }
     }
@@ -523,7 +523,7 @@ async fn nonsense_is_refused_and_nothing_but_a_containers_cgroup_is_taken() {
 
 #[tokio::test]
 async fn without_a_daemon_the_lease_is_paused_and_with_it_again_it_goes_on() {
-    let timing = Timing { daemon_absent_max_ms: 400, ..Timing::default() };
+    let timing = Timing { daemon_absent_timeout_ms: 400, ..Timing::default() };
     let mut guard = Guarded::new(timing).await;
     guard.grants(Some(4));
     guard.holds_with_daemon(4).await;
@@ -573,7 +573,7 @@ async fn a_paused_service_goes_on_in_the_same_epoch_whatever_a_backup_does() {
         let mut guard = Guarded::pausing(&container).await;
         let status = guard.status().await;
         assert_eq!((status.paused, status.leases), ([("mail".to_owned(), 4)].into(), vec![]));
-        assert!(status.troubles.iter().any(|it| it.contains("no leader answers")));
+        assert!(status.problems.iter().any(|it| it.contains("no leader answers")));
 
         // A new daemon registers it again, a backup ends, and several sweeps pass.
         guard.ok(container.register(4)).await;

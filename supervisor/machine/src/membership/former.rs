@@ -139,8 +139,7 @@ impl Former {
     }
 
     /// Whether this membership's volumes belong to the home with this authority.
-    #[deprecated = "is_of=>belongs_to"]
-    pub fn is_of(&self, authority_pem: &str) -> io::Result<bool> {
+    pub fn belongs_to(&self, authority_pem: &str) -> io::Result<bool> {
         let kept = durable_file::read_if_there(&self.volumes_dir().join(AUTHORITY))?;
         Ok(kept.is_some_and(|pem| pem == authority_pem.as_bytes()))
     }

@@ -14,7 +14,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use thermidor_host::durable_file;
-use thermidor_host::folder_watch::{FolderWatch, POLL_EVERY};
+use thermidor_host::folder_watch::{FolderWatch, POLL_INTERVAL};
 use thermidor_host::paths::Paths;
 use thermidor_raft::Identity;
 
@@ -97,7 +97,7 @@ pub fn hold(paths: &Paths) -> anyhow::Result<()> {
         let data = FolderWatch::new(&paths.data);
         while !is_pending(&paths) {
             // The folder watch does not see into the prepared folder.
-            if prepared_dir(&paths).exists() { std::thread::sleep(POLL_EVERY) } else { data.wait() }
+            if prepared_dir(&paths).exists() { std::thread::sleep(POLL_INTERVAL) } else { data.wait() }
         }
 
         tracing::info!("this machine has a new identity: exiting, to be restarted with it");

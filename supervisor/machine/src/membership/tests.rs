@@ -38,7 +38,7 @@ fn assert_changed(paths: &Paths) {
     let gone = ["raft", "refused", "volumes/mail", "next", "next.arriving", "former", "former.2"];
     assert_eq!(gone.iter().find(|name| paths.data.join(name).exists()), None);
     assert!(!paths.lease_page().exists());
-    assert!(Former::all(paths).unwrap()[0].is_of("old").unwrap());
+    assert!(Former::all(paths).unwrap()[0].belongs_to("old").unwrap());
     assert!(Former::all(paths).unwrap()[0].in_sync_sets().unwrap().is_empty(), "it had no readable log");
 }
 

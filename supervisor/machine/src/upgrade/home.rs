@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
 use std::time::Duration;
 use thermidor_api::upgrade::Report;
-use thermidor_api::{Ask, CommandError, Request, client, request};
+use thermidor_api::{CommandError, Request, TypedRequest, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_host::slowness::stretched;
 use thermidor_model::state::Role;
@@ -78,7 +78,7 @@ struct RadiatorView {
 /// A request from whose response only the keys of `T` are read.
 struct PartialRequest<T>(Request, PhantomData<T>);
 
-impl<T: DeserializeOwned> Ask for PartialRequest<T> {
+impl<T: DeserializeOwned> TypedRequest for PartialRequest<T> {
     type Table = Request;
     type Response = T;
 
@@ -95,13 +95,16 @@ impl StateView {
     }
 }
 
-fn query<T: DeserializeOwned>(paths: &Paths, request: impl Ask<Table = Request>) -> Result<T, CommandError> {
+fn query<T: DeserializeOwned>(
+    paths: &Paths,
+    request: impl TypedRequest<Table = Request>,
+) -> Result<T, CommandError> {
     let request = PartialRequest(request.into_table(), PhantomData);
     let response = client::follow(paths, request, Some(stretched(REQUEST_TIMEOUT)), |_| true)?;
     response.ok_or_else(|| CommandError::new("the daemon closed the connection without an answer"))
 }
 
-fn execute(paths: &Paths, request: impl Ask<Table = Request>) -> Result<(), CommandError> {
+fn execute(paths: &Paths, request: impl TypedRequest<Table = Request>) -> Result<(), CommandError> {
     query::<IgnoredAny>(paths, request).map(drop)
 }
 

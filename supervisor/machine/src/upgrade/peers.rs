@@ -5,7 +5,7 @@ use anyhow::Result;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use thermidor_api::Ask;
+use thermidor_api::TypedRequest;
 use thermidor_api::upgrade::{Announce, Inspect, Software, UpgradeStep};
 use thermidor_host::paths::Paths;
 use thermidor_host::slowness::stretched;
@@ -91,7 +91,7 @@ impl Peers {
         join_all(members.map(|member| self.request(member, announcement.clone(), deadline))).await;
     }
 
-    async fn request<A: Ask<Table = UpgradeStep>>(
+    async fn request<A: TypedRequest<Table = UpgradeStep>>(
         &self,
         member: NodeId,
         step: A,
@@ -105,5 +105,5 @@ impl Peers {
 
 fn client(paths: &Paths) -> Result<HomeClient> {
     let identity = thermidor_raft::Identity::load(&paths.data)?;
-    Ok(HomeClient::of(identity.into(), &paths.data)?)
+    Ok(HomeClient::with_identity(identity.into(), &paths.data)?)
 }

@@ -25,8 +25,8 @@ pub struct SwitchRecord {
     pub from: Version,
     pub to: Version,
     /// How long the services may take to stop, in seconds.
-    #[deprecated = "patience_s=>stop_timeout_s"]
-    pub patience_s: u64,
+    #[serde(rename = "patience_s")]
+    pub stop_timeout_s: u64,
     /// The members that switch together.
     pub participants: BTreeSet<NodeId>,
     /// The names of all members. They are kept here because a daemon on trial does not report them.
@@ -62,8 +62,8 @@ pub struct PausedService {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InstallOrder {
     pub version: String,
-    #[deprecated = "patience_s=>stop_timeout_s"]
-    pub patience_s: u64,
+    #[serde(rename = "patience_s")]
+    pub stop_timeout_s: u64,
     pub left_out: BTreeSet<String>,
 }
 

@@ -15,8 +15,7 @@ use thermidor_model::state::FORMAT;
 use thermidor_raft::version;
 
 /// How long the services may take to stop, in seconds, unless `thermidor upgrade` was given a limit.
-#[deprecated = "PATIENCE_S=>STOP_TIMEOUT_S"]
-pub const PATIENCE_S: u64 = 300;
+pub const STOP_TIMEOUT_S: u64 = 300;
 
 /// How long a newly arrived program waits for a switch that is under way. A stuck switch may need that very program.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(60);
@@ -55,7 +54,7 @@ pub fn reject(paths: &Paths, arrival: Arrival, why: String) -> Result<()> {
 
 fn new_record(paths: &Paths, arrival: Arrival) -> Result<SwitchRecord> {
     let Arrival { release, locations, replaced_package } = arrival;
-    let from = version::committed(&paths.data).context("can't read the home's log")?;
+    let from = version::committed_version(&paths.data).context("can't read the home's log")?;
     let last = SwitchRecord::read(paths)?;
     let previous = match &last {
         Some(last) => last.package_at(from).cloned(),
@@ -68,9 +67,9 @@ fn new_record(paths: &Paths, arrival: Arrival) -> Result<SwitchRecord> {
     let (participants, services) = last.map(|last| (last.participants, last.services)).unwrap_or_default();
 
     let order = InstallOrder::read(paths)?.filter(|order| Some(&order.version) == release.package.as_ref());
-    let (patience_s, left_out) = match order {
-        Some(order) => (order.patience_s, order.left_out),
-        None => (PATIENCE_S, BTreeSet::new()),
+    let (stop_timeout_s, left_out) = match order {
+        Some(order) => (order.stop_timeout_s, order.left_out),
+        None => (STOP_TIMEOUT_S, BTreeSet::new()),
     };
 
     Ok(SwitchRecord {
@@ -80,7 +79,7 @@ fn new_record(paths: &Paths, arrival: Arrival) -> Result<SwitchRecord> {
         runs_already,
         from,
         to: from.next(FORMAT),
-        patience_s,
+        stop_timeout_s,
         participants,
         names: BTreeMap::new(),
         services,

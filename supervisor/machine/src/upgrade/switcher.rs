@@ -186,7 +186,8 @@ impl Switcher<'_> {
         // A daemon of the old version ends when it meets the new version's beginning in its log.
         let reports_its_version =
             members.get(&me).is_some_and(|own| own.standing.is_some() || own.software.is_some());
-        let committed = if reports_its_version { None } else { version::committed(&self.paths.data).ok() };
+        let committed =
+            if reports_its_version { None } else { version::committed_version(&self.paths.data).ok() };
 
         let slowness = self.peers.identity().own.timing.slowness();
         let names = self.record.names.clone();

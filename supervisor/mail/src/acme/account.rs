@@ -140,7 +140,7 @@ async fn keep_copy(parts: &MailParts, state: &State) -> anyhow::Result<()> {
 
     // The URL comes second, so that no record is written for an account that a recovery would lose.
     if state.acme_account.as_ref() != Some(&url) {
-        propose(parts, Command::NoteAcmeAccount { url }).await?;
+        propose(parts, Command::RecordAcmeAccount { url }).await?;
     }
     Ok(())
 }

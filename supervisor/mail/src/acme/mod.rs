@@ -12,7 +12,7 @@ use std::time::Duration;
 use thermidor_host::clock::unix_ms;
 use thermidor_model::event::{MailEvent, MailEventKind};
 use thermidor_model::mail::MailChange;
-use thermidor_model::mail::certificates::{ACME_SECRETS, AcmeChange, acme_secret};
+use thermidor_model::mail::certificates::{ACME_SECRET_PREFIX, AcmeChange, acme_secret};
 use thermidor_model::spec::{WEB_DATA, WebSpec};
 use thermidor_model::{Command, NodeId, ServiceName, State};
 use thermidor_raft::StateWatch;
@@ -110,7 +110,7 @@ fn unused_secret(state: &State, me: NodeId) -> Option<&String> {
     let unused = state
         .secrets
         .keys()
-        .find(|name| name.strip_prefix(ACME_SECRETS).is_some_and(|host| !is_used(host)))?;
+        .find(|name| name.strip_prefix(ACME_SECRET_PREFIX).is_some_and(|host| !is_used(host)))?;
     let runs_mail = state.mail_services().any(|(service, _)| state.is_active_on(service, me));
     runs_mail.then_some(unused)
 }

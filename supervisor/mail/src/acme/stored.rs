@@ -49,7 +49,7 @@ pub(super) fn account(
 ) -> anyhow::Result<Option<(AcmeAccount, String)>> {
     let Some(data) = OpenFolder::open(volume)?.folder(below.join("."))? else { return Ok(None) };
     // Until the container has left this mark, the account there may be the stolen one.
-    let is_secret = thefts == 0 || data.about(format!("theft-{thefts}"))?.is_some();
+    let is_secret = thefts == 0 || data.metadata(format!("theft-{thefts}"))?.is_some();
     let Some(issuers) = data.folder("caddy/acme")? else { return Ok(None) };
     if !is_secret {
         return Ok(None);
@@ -77,7 +77,7 @@ fn newest_account(users: &OpenFolder, email: Option<&str>) -> anyhow::Result<Opt
         if email.is_some_and(|email| normalize(email) != normalize(&user)) {
             continue;
         }
-        let changed = users.about(&user)?.map(|about| about.modified()).transpose()?;
+        let changed = users.metadata(&user)?.map(|about| about.modified()).transpose()?;
         let names = plain_names(&users.existing_folder(&user)?)?;
         accounts.extend(
             names.iter().filter_map(|name| Some((changed, format!("{user}/{}", name.strip_suffix(".key")?)))),

@@ -79,7 +79,7 @@ impl MailConfigs {
             None => self.certificate_for(state, name, settings, &settings.hostname)?,
             Some(given) => {
                 let key_pem = self.required_secret(state, &given.key)?;
-                certificate::fits(&given.chain_pem, &key_pem)?;
+                certificate::check_key(&given.chain_pem, &key_pem)?;
                 ChainAndKey { chain_pem: given.chain_pem.clone(), key_pem }
             }
         };
@@ -142,8 +142,8 @@ impl MailConfigs {
         }
 
         let derived = home_keys::derive(&self.node, &format!("salt of {owner}"))?;
-        let mut seed = [0; mail::SALT];
-        seed.copy_from_slice(&derived[..mail::SALT]);
+        let mut seed = [0; mail::SALT_LEN];
+        seed.copy_from_slice(&derived[..mail::SALT_LEN]);
         let hash = mail::hash_password_with(password, &seed)?;
         hashes.insert(owner.to_string(), (password.to_string(), hash.clone()));
         Ok(hash)

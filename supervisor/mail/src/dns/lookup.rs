@@ -24,7 +24,7 @@ pub(super) async fn addresses(
     gateway: Option<&MailGateway>,
     resolver: &Resolver,
 ) -> Result<Vec<IpAddr>, String> {
-    addresses::seen(given_addresses(settings), gateway, resolver).await.map_err(|e| e.to_string())
+    addresses::public_addresses(given_addresses(settings), gateway, resolver).await.map_err(|e| e.to_string())
 }
 
 /// Whether mail arrives at the home's own router.

@@ -13,14 +13,14 @@ pub(super) use upkeep::DnsKeeper;
 use super::daemon_parts::MailParts;
 use service_dns::{ServiceDns, WriteScope};
 use thermidor_api::mail::dns::{DnsReport, DnsRequest};
-use thermidor_api::{CommandError, EncodedAnswer, Warned};
+use thermidor_api::{CommandError, EncodedResponse, Warned};
 use thermidor_model::ServiceName;
 
 pub(super) async fn handle(
     parts: &MailParts,
     service: ServiceName,
     request: DnsRequest,
-) -> Result<EncodedAnswer, CommandError> {
+) -> Result<EncodedResponse, CommandError> {
     let (scope, reply) = match request {
         DnsRequest::CheckBefore { settings, reply } => {
             let resolver = lookup::resolver(&settings).await.map_err(|e| CommandError::new(e.to_string()))?;
@@ -49,5 +49,5 @@ pub(super) async fn handle(
         written: outcome.written,
         failures: outcome.failures,
     };
-    reply.with_warnings(Warned { answer: report, warnings: dns.warnings() })
+    reply.with_warnings(Warned { response: report, warnings: dns.warnings() })
 }

@@ -7,12 +7,14 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use thermidor_api::CommandError;
 use thermidor_dns::{Resolver, Writer};
-use thermidor_domain::addresses::arriving;
+use thermidor_domain::addresses::addresses_for_records;
 use thermidor_domain::provider::{self, ProviderError};
 use thermidor_host::ticks::within;
 use thermidor_model::mail::checks::{ChecksChange, ChecksRecord, WriteFailure};
 use thermidor_model::mail::dns_plan::{PlannedRecord, RecordStanding, plan};
-use thermidor_model::mail::dns_records::{RecordInputs, RecordKind, RecordPurpose, WantedRecord, wanted};
+use thermidor_model::mail::dns_records::{
+    RecordInputs, RecordKind, RecordPurpose, WantedRecord, wanted_records,
+};
 use thermidor_model::mail::faults::GIVE_ADDRESS;
 use thermidor_model::mail::findings::{self, CheckFinding};
 use thermidor_model::mail::{MailChange, Unseen, sts};
@@ -99,7 +101,7 @@ impl<'a> ServiceDns<'a> {
             state.mail.get(service).map(|records| records.checks.addresses.clone()).unwrap_or_default();
         let is_at_router = lookup::is_at_router(&settings, inputs.gateway.as_ref());
         if let Ok(seen) = addresses.clone() {
-            match arriving(is_at_router, seen, &known).await {
+            match addresses_for_records(is_at_router, seen, &known).await {
                 Ok(arriving) => inputs.addresses = arriving,
                 Err(error) => addresses = Err(error.to_string()),
             }
@@ -222,7 +224,7 @@ impl<'a> ServiceDns<'a> {
 
     pub(super) async fn show(&self) -> Result<ZonesOutcome, CommandError> {
         let zones = MailZones::open(&self.settings, &self.resolver, self.writer().await?).await;
-        let records = self.plan(&zones, &wanted(&self.settings, &self.inputs), false).await;
+        let records = self.plan(&zones, &wanted_records(&self.settings, &self.inputs), false).await;
         Ok(ZonesOutcome { records, ..ZonesOutcome::default() })
     }
 
@@ -232,7 +234,7 @@ impl<'a> ServiceDns<'a> {
         let record = self.checks_record();
         let records = async {
             let zones = MailZones::open(&self.settings, &self.resolver, None).await;
-            self.plan(&zones, &wanted(&self.settings, &self.inputs), false).await
+            self.plan(&zones, &wanted_records(&self.settings, &self.inputs), false).await
         };
         let (mut all, records) = tokio::join!(
             Box::pin(line::findings(
@@ -280,7 +282,7 @@ impl<'a> ServiceDns<'a> {
         self.record_own_values().await?;
 
         let zones = MailZones::open(&self.settings, &self.resolver, Some(writer)).await;
-        let mut records = wanted(&self.settings, &self.inputs);
+        let mut records = wanted_records(&self.settings, &self.inputs);
         let mut outcome = ZonesOutcome::default();
         if scope == WriteScope::Automatic {
             self.restrict_to_automatic(&zones, &mut records, &mut outcome).await;
@@ -360,9 +362,9 @@ impl<'a> ServiceDns<'a> {
             let purpose = planned.record.purpose;
             let name = label(&planned.record);
             let should_write =
-                if scope == WriteScope::Automatic { planned.is_automatic() } else { planned.is_to_write() };
+                if scope == WriteScope::Automatic { planned.is_automatic() } else { planned.needs_writing() };
             let result = if planned.standing == RecordStanding::Unknown {
-                Err(planned.why.clone().unwrap_or_default())
+                Err(planned.reason.clone().unwrap_or_default())
             } else if should_write && (!is_halted || purpose == RecordPurpose::Dkim) {
                 zones.write(planned).await.map_err(|error| format!("{name}: {error}"))
             } else {

@@ -4,7 +4,7 @@ use super::lookup;
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_dns::{DnsError, Kind, Resolver, UNUSED_LABEL, Writer};
 use thermidor_model::mail::Unseen;
-use thermidor_model::mail::dns_plan::{FoundRecords, PlannedRecord, ZoneSurvey, mx_parts, questions};
+use thermidor_model::mail::dns_plan::{FoundRecords, PlannedRecord, ZoneSurvey, mx_parts, needed_queries};
 use thermidor_model::mail::dns_records::{RecordKind, RecordPurpose, WantedRecord, domain_of};
 use thermidor_model::mail::spf;
 use thermidor_model::spec::MailSpec;
@@ -62,7 +62,7 @@ impl<'a> MailZones<'a> {
     pub(super) async fn survey(&self, wanted: &[WantedRecord], own: BTreeSet<String>) -> ZoneSurvey {
         let hostname = self.settings.hostname.clone();
         let mut queries: BTreeMap<String, Vec<RecordKind>> = BTreeMap::new();
-        for (name, kind) in questions(&hostname, wanted) {
+        for (name, kind) in needed_queries(&hostname, wanted) {
             queries.entry(name).or_default().push(kind);
         }
 

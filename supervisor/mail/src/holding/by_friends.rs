@@ -163,7 +163,7 @@ async fn request_holding(
     let vault = connection.vault.clone();
     let mut client = VaultClient::handshake(stream, home, vault, RESPONSE_TIMEOUT).await?;
 
-    match client.ask_to_hold(request).await {
+    match client.request_hold(request).await {
         Ok(offer) => Ok(holder_of(&request.order, &offer)),
         Err(VaultClientError::Refused { status, .. }) if status.as_u16() == 403 && !connection.read_only => {
             Ok(Some(hindered(None, HoldObstacle::NotAgreed { home: connection.home.to_string() })))

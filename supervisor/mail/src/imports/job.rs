@@ -124,7 +124,7 @@ impl RunningImport {
     /// service stores nothing.
     async fn wait_for_container(&self) -> SocketAddr {
         loop {
-            let ip = self.parts.shared.lock().container(&self.service).and_then(|seen| seen.found.address);
+            let ip = self.parts.shared.lock().container(&self.service).and_then(|seen| seen.status.address);
             if let Some(ip) = ip {
                 return SocketAddr::new(ip, IMAP_PORT);
             }

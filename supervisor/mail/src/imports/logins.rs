@@ -60,7 +60,7 @@ pub async fn log_in(source: &ImportSource, password: &str) -> Result<ImapSession
 
     let connected = ImapSession::connect(host, *port, host, tls.into()).await;
     let mut session = connected.map_err(|error| match check.refused() {
-        Some(refused) => LoginError::Untrusted { host: host.clone(), why: refused.why },
+        Some(refused) => LoginError::Untrusted { host: host.clone(), why: refused.reason },
         None => error.into(),
     })?;
     match session.log_in(user, password).await {

@@ -6,7 +6,7 @@ use crate::daemon_parts::MailParts;
 use crate::import_login::admit_this_radiator;
 use std::time::Duration;
 use thermidor_api::mail::imports::{ImportView, ImportsRequest};
-use thermidor_api::{CommandError, EncodedAnswer};
+use thermidor_api::{CommandError, EncodedResponse};
 use thermidor_mail_import::MailboxAccess;
 use thermidor_model::mail::MailChange;
 use thermidor_model::mail::imports::{
@@ -25,7 +25,7 @@ pub async fn handle(
     parts: &MailParts,
     service: ServiceName,
     request: ImportsRequest,
-) -> Result<EncodedAnswer, CommandError> {
+) -> Result<EncodedResponse, CommandError> {
     let node = &parts.node;
     let service = &service;
     let state = node.state().borrow();

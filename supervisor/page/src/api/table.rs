@@ -12,7 +12,7 @@ use std::time::SystemTime;
 use thermidor_api::backups::BackupLine;
 use thermidor_api::energy::EnergyReport;
 use thermidor_api::history::{HistoryPoint, STEP_MS};
-use thermidor_api::page::action::Deed;
+use thermidor_api::page::action::PageAction;
 use thermidor_api::page::{Act, Curve, Relayed, Right, View};
 use thermidor_api::request;
 use thermidor_api::status::{EventLine, Explanation, HomeStatus, Listing, VERSION};
@@ -121,27 +121,27 @@ pub(super) static ROUTES: [Route; 21] = [
     read!("/metrics", Inspect, "The whole home, for Prometheus", [], Text("text/plain"), all_metrics),
     change!(PUT "/api/v1/radiators/{name}/target", Heat, "Sets a target for a while", Some(schema_of::<NewTarget>()), |call| {
         let NewTarget { celsius, until } = call.body()?;
-        Deed::Target { radiator: call.name()?, celsius, until }
+        PageAction::Target { radiator: call.name()?, celsius, until }
     }),
     change!(DELETE "/api/v1/radiators/{name}/target", Heat, "Follows home.yaml again", None,
-        |call| Deed::FollowSchedule { radiator: call.name()? }),
+        |call| PageAction::FollowSchedule { radiator: call.name()? }),
     change!(PUT "/api/v1/mode", Heat, "Sets the home's mode; only an admin may set `summer`", Some(schema_of::<NewMode>()), |call| {
         let NewMode { mode, until } = call.body()?;
-        Deed::SetMode { mode, until }
+        PageAction::SetMode { mode, until }
     }),
     change!(POST "/api/v1/radiators/{name}/off", Manage, "Moves a radiator's services away, and stops heating with it",
-        Some(schema_of::<SwitchOff>()), |call| Deed::Off { radiator: call.name()?, power_off: call.body::<SwitchOff>()?.power_off }),
-    change!(POST "/api/v1/radiators/{name}/on", Manage, "Heats with a radiator again", None, |call| Deed::On { radiator: call.name()? }),
+        Some(schema_of::<SwitchOff>()), |call| PageAction::Off { radiator: call.name()?, power_off: call.body::<SwitchOff>()?.power_off }),
+    change!(POST "/api/v1/radiators/{name}/on", Manage, "Heats with a radiator again", None, |call| PageAction::On { radiator: call.name()? }),
     change!(POST "/api/v1/services/{name}/start", Manage, "Starts a service that was stopped", None,
-        |call| Deed::Start { service: call.name()? }),
-    change!(POST "/api/v1/services/{name}/stop", Manage, "Stops a service", None, |call| Deed::Stop { service: call.name()? }),
-    change!(POST "/api/v1/services/{name}/restart", Manage, "Restarts a service", None, |call| Deed::Restart { service: call.name()? }),
+        |call| PageAction::Start { service: call.name()? }),
+    change!(POST "/api/v1/services/{name}/stop", Manage, "Stops a service", None, |call| PageAction::Stop { service: call.name()? }),
+    change!(POST "/api/v1/services/{name}/restart", Manage, "Restarts a service", None, |call| PageAction::Restart { service: call.name()? }),
     change!(POST "/api/v1/services/{name}/move", Manage, "Moves a service to another radiator", Some(schema_of::<Destination>()),
-        |call| Deed::Move { service: call.name()?, radiator: call.body::<Destination>()?.radiator }),
+        |call| PageAction::Move { service: call.name()?, radiator: call.body::<Destination>()?.radiator }),
     change!(POST "/api/v1/services/{name}/update", Manage, "Updates a service to its newest image", None,
-        |call| Deed::Update { service: call.name()? }),
+        |call| PageAction::Update { service: call.name()? }),
     change!(POST "/api/v1/backups/run", Manage, "Makes backups now", Some(schema_of::<BackupWish>()),
-        |call| Deed::BackUp { service: call.body::<BackupWish>()?.service }),
+        |call| PageAction::BackUp { service: call.body::<BackupWish>()?.service }),
 ];
 
 fn now_ms() -> u64 {
@@ -156,7 +156,7 @@ fn listing(items: Vec<impl Serialize>) -> HandlerResult {
     ok(Listing { version: VERSION, items })
 }
 
-async fn carry_out(call: &Call, deed: Deed) -> HandlerResult {
+async fn carry_out(call: &Call, deed: PageAction) -> HandlerResult {
     let mut report = call.visit.daemon.ask(Act { deed }).await?;
     match report.error.take() {
         Some(error) => Err(error),

@@ -3,14 +3,17 @@
 use super::scene::Scene;
 use super::widgets::{action, action_with};
 use maud::{Html, html};
-use thermidor_api::page::action::Deed;
+use thermidor_api::page::action::PageAction;
 use thermidor_model::ServiceName;
 use thermidor_model::mail::people::PASSWORD_MIN;
 
 /// The password is visible, because the admin has to pass it on.
 pub(super) fn new_account(scene: &Scene<'_>, service: &ServiceName) -> Html {
-    let deed =
-        Deed::AddMailAccount { service: service.clone(), account: String::new(), password: String::new() };
+    let deed = PageAction::AddMailAccount {
+        service: service.clone(),
+        account: String::new(),
+        password: String::new(),
+    };
     html! {
         section.card #{ "new-account-" (service) } lang="en" {
             h2 { "Add an account" }
@@ -27,7 +30,7 @@ pub(super) fn backup_place(scene: &Scene<'_>) -> Html {
     let services = &scene.view.services_with_data;
     let places = &scene.view.backup_places;
     let Some((service, place)) = services.first().zip(places.first()) else { return html! {} };
-    let deed = Deed::AddBackup { service: service.clone(), place: place.clone() };
+    let deed = PageAction::AddBackup { service: service.clone(), place: place.clone() };
     html! {
         section #new-backup .card {
             h2 { "Choose a place for an app" }
@@ -42,7 +45,7 @@ pub(super) fn backup_place(scene: &Scene<'_>) -> Html {
 }
 
 pub(super) fn notifications(scene: &Scene<'_>) -> Html {
-    let deed = Deed::SetNtfy { url: String::new(), token: None };
+    let deed = PageAction::SetNtfy { url: String::new(), token: None };
     html! {
         section #notifications .card {
             .top { h2 { "Notifications" } p { @if scene.view.notifies { "On" } @else { "Not set up" } } }
@@ -51,7 +54,7 @@ pub(super) fn notifications(scene: &Scene<'_>) -> Html {
                 label { "Address of the topic" input name="url" required inputmode="url" placeholder="ntfy.sh/my-topic" autocomplete="off" autocapitalize="none" spellcheck="false" data-secret; }
                 label { "Access token (optional)" input name="token" autocomplete="off" autocapitalize="none" spellcheck="false"; }
             }))
-            (action(scene, "Send a test notification", &Deed::TestNotifications))
+            (action(scene, "Send a test notification", &PageAction::TestNotifications))
         }
     }
 }

@@ -6,7 +6,7 @@ use super::translations::Word;
 use super::widgets::{action, action_with, app_icon, facts, icon, no_changes, sentence};
 use maud::{Html, html};
 use thermidor_api::format::bytes;
-use thermidor_api::page::action::Deed;
+use thermidor_api::page::action::PageAction;
 use thermidor_api::page::view::{AppKind, Health};
 use thermidor_api::states::{RadiatorState, RadiatorUse};
 use thermidor_api::status::ServiceLine;
@@ -178,24 +178,24 @@ fn actions(scene: &Scene<'_>, name: &ServiceName, line: &ServiceLine) -> Html {
         section #actions .card.deeds {
             h2 { "Actions" }
             @if line.down_on_purpose {
-                (action(scene, "Start", &Deed::Start { service: service() }))
+                (action(scene, "Start", &PageAction::Start { service: service() }))
             } @else {
-                (action(scene, "Restart", &Deed::Restart { service: service() }))
-                (action(scene, "Stop", &Deed::Stop { service: service() }))
+                (action(scene, "Restart", &PageAction::Restart { service: service() }))
+                (action(scene, "Stop", &PageAction::Stop { service: service() }))
             }
             @if let Some(Ok(radiator)) = others.first().map(|line| line.name.parse()) {
-                (action_with(scene, "Move", &Deed::Move { service: service(), radiator }, html! {
+                (action_with(scene, "Move", &PageAction::Move { service: service(), radiator }, html! {
                     select name="radiator" aria-label="Move to" { @for other in &others { option #{ "to-" (other.name) } value=(other.name) { (scene.title(&other.name)) } } }
                 }))
             }
-            (action(scene, "Look for updates", &Deed::CheckUpdate { service: service() }))
-            (action(scene, "Update", &Deed::Update { service: service() }))
+            (action(scene, "Look for updates", &PageAction::CheckUpdate { service: service() }))
+            (action(scene, "Update", &PageAction::Update { service: service() }))
             @if scene.view.apps.get(&line.name).is_some_and(|app| app.can_undo_update) {
                 @let label = match scene.kind(&line.name) {
                     AppKind::Mail => "Undo the last update",
                     _ => "Undo the last update, and set aside what was written since",
                 };
-                (action(scene, label, &Deed::UndoUpdate { service: service() }))
+                (action(scene, label, &PageAction::UndoUpdate { service: service() }))
             }
             @if scene.home.quorum && scene.view.apps.get(&line.name).is_some_and(|app| app.is_project) {
                 .action { a.button href={ "/apps/" (name) "/remove" } { "Remove" } code { "thermidor edit" } }

@@ -6,7 +6,7 @@ use super::widgets::{action, facts, icon, no_changes};
 use super::{problems, restores};
 use maud::{Html, html};
 use std::collections::BTreeMap;
-use thermidor_api::page::action::Deed;
+use thermidor_api::page::action::PageAction;
 use thermidor_api::page::view::BackupRow;
 use thermidor_model::backup_days::DAYS_SHOWN;
 use thermidor_model::{ProblemCode, ProblemSubject};
@@ -134,7 +134,7 @@ fn subject(scene: &Scene<'_>, rows: &[BackupRow]) -> Html {
                     }
                 }
             }
-            (action(scene, "Back up now", &Deed::BackUp { service: name.parse().ok() }))
+            (action(scene, "Back up now", &PageAction::BackUp { service: name.parse().ok() }))
         }
     }
 }

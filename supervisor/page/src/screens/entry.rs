@@ -9,7 +9,7 @@ use super::scene::Scene;
 use super::translations::Word;
 use maud::{Html, html};
 use thermidor_api::page::SiteFacts;
-use thermidor_api::page::view::HomeGlance;
+use thermidor_api::page::view::HomeSummary;
 use thermidor_api::verdict::Level;
 use thermidor_model::page::{PageLink, PageRole};
 
@@ -24,7 +24,7 @@ pub(super) fn without_https(locale: &Locale) -> Html {
     }
 }
 
-pub fn visitor(glance: &HomeGlance, site: &SiteFacts, locale: &Locale) -> Html {
+pub fn visitor(glance: &HomeSummary, site: &SiteFacts, locale: &Locale) -> Html {
     plain(
         locale.say(Word::Home),
         site,

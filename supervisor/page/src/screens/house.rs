@@ -7,7 +7,7 @@ use super::{charts, forecast};
 use maud::{Html, html};
 use thermidor_api::history::{HistoryPoint, STEP_MS};
 use thermidor_api::page::Right;
-use thermidor_api::page::action::Deed;
+use thermidor_api::page::action::PageAction;
 use thermidor_api::page::view::{AppKind, HomeView, RoomPlan};
 use thermidor_api::states::{RadiatorState, RadiatorUse};
 use thermidor_api::status::RadiatorLine;
@@ -28,7 +28,7 @@ const MODES: [(Mode, Word); 4] = [
 
 /// A room's target, as its buttons show it.
 pub(super) struct Setting {
-    pub deed: Deed,
+    pub deed: PageAction,
     pub celsius: f64,
     pub range_c: (f64, f64),
     pub is_held: bool,
@@ -87,7 +87,7 @@ pub(super) fn setting(scene: &Scene<'_>, line: &RadiatorLine) -> Option<Setting>
     };
 
     Some(Setting {
-        deed: Deed::Target { radiator: line.name.parse().ok()?, celsius, until: None },
+        deed: PageAction::Target { radiator: line.name.parse().ok()?, celsius, until: None },
         celsius,
         range_c,
         is_held: plan.held_c.is_some(),
@@ -235,9 +235,9 @@ fn modes(scene: &Scene<'_>) -> Html {
     let is_enabled = scene.home.quorum && scene.view.viewer.has(Right::Heat);
     html! {
         form.modes method="post" action="/do" aria-label=(scene.say(Word::ModeOfHome)) {
-            (deed_field(&Deed::SetMode { mode: Mode::Home, until: None }))
+            (deed_field(&PageAction::SetMode { mode: Mode::Home, until: None }))
             @for (it, word) in MODES.into_iter().filter(is_offered) {
-                button name="mode" value=(it.word()) data-ask=[(it != mode(scene) && matches!(it, Mode::Holiday | Mode::Summer)).then(|| scene.say(Word::OnlyFrost))] aria-pressed=(it == mode(scene)) disabled[!is_enabled] { (scene.say(word)) }
+                button name="mode" value=(it.name()) data-ask=[(it != mode(scene) && matches!(it, Mode::Holiday | Mode::Summer)).then(|| scene.say(Word::OnlyFrost))] aria-pressed=(it == mode(scene)) disabled[!is_enabled] { (scene.say(word)) }
             }
         }
     }
@@ -261,7 +261,7 @@ fn holiday(scene: &Scene<'_>) -> Html {
         details #holiday .card {
             summary { (scene.say(Word::HolidayUntil)) }
             form.fields method="post" action="/do" {
-                (deed_field(&Deed::SetMode { mode: Mode::Holiday, until: None }))
+                (deed_field(&PageAction::SetMode { mode: Mode::Holiday, until: None }))
                 label { (scene.say(Word::DayOfReturn)) input type="date" name="until" min=(tomorrow) required; }
                 p.soft { (scene.say(Word::WarmOnReturn)) }
                 button.first disabled[!scene.home.quorum] { (scene.say(Word::GoOnHoliday)) }

@@ -11,7 +11,7 @@ use thermidor_api::format::bytes;
 use thermidor_api::mail::people::AliasLine;
 use thermidor_api::mail::queue::MailQueue;
 use thermidor_api::page::Right;
-use thermidor_api::page::action::Deed;
+use thermidor_api::page::action::PageAction;
 use thermidor_api::page::view::MailboxView;
 use thermidor_api::status::AccountLine;
 use thermidor_model::mail::people::PASSWORD_MIN;
@@ -116,7 +116,7 @@ fn accounts(scene: &Scene<'_>, mailbox: &MailboxView, aliases: &Loaded<Vec<Alias
                 Err(error) => (unavailable(scene, error)),
             }
             @if let Some(first) = names.first() {
-                @let deed = Deed::ShowImports { service: mailbox.service.clone(), account: (*first).to_owned() };
+                @let deed = PageAction::ShowImports { service: mailbox.service.clone(), account: (*first).to_owned() };
                 (action_with(scene, "Show its imports", &deed, html! {
                     select name="account" aria-label="Account" { @for name in &names { option { (name) } } }
                 }))
@@ -132,7 +132,7 @@ fn delivery(scene: &Scene<'_>, mailbox: &MailboxView, queue: &Loaded<MailQueue>)
         section.card #{ "delivery-" (mailbox.service) } lang="en" {
             h2 { "Delivery" }
             (facts([("Certificate", Some(expires_ms.map_or("signed by the home".to_owned(), |ms| format!("expires {}", scene.when(Some(*ms))))))]))
-            (action(scene, "Check DNS and the line", &Deed::CheckMail { service: service() }))
+            (action(scene, "Check DNS and the line", &PageAction::CheckMail { service: service() }))
             h3 { "Queue" }
             @match queue {
                 Ok(queue) if queue.messages.is_empty() => p.soft { "No message is waiting." },
@@ -145,7 +145,7 @@ fn delivery(scene: &Scene<'_>, mailbox: &MailboxView, queue: &Loaded<MailQueue>)
                             } }
                         }
                     }
-                    (action(scene, &format!("Retry now ({} waiting)", queue.messages.len()), &Deed::RetryQueue { service: service() }))
+                    (action(scene, &format!("Retry now ({} waiting)", queue.messages.len()), &PageAction::RetryQueue { service: service() }))
                 }
                 Err(error) => (unavailable(scene, error)),
             }

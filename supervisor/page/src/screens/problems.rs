@@ -8,8 +8,8 @@ use super::widgets::{action, icon, marked, sentence};
 use maud::{Html, html};
 use std::mem::discriminant;
 use thermidor_api::format::listed;
-use thermidor_api::page::action::Deed;
-use thermidor_api::page::view::{Health, HomeGlance};
+use thermidor_api::page::action::PageAction;
+use thermidor_api::page::view::{Health, HomeSummary};
 use thermidor_api::verdict::{survives_a_failure, titles};
 use thermidor_model::problem::marked_command;
 use thermidor_model::{Problem, ProblemCode, ProblemSubject};
@@ -19,7 +19,7 @@ pub(super) fn urgent<'s>(scene: &'s Scene<'_>) -> Vec<&'s Problem> {
 }
 
 /// Describes the state of mail and apps, and adds the reason if the home has no majority.
-pub(super) fn first_sentence(glance: &HomeGlance, locale: &Locale) -> String {
+pub(super) fn first_sentence(glance: &HomeSummary, locale: &Locale) -> String {
     let stands_still =
         |health| if !glance.quorum && health == Health::Failing { Health::Stopped } else { health };
     let of_mail = glance.mail.map(|health| match stands_still(health) {
@@ -77,7 +77,7 @@ pub(super) fn headline(scene: &Scene<'_>) -> Html {
 
     html! {
         h1 #headline aria-live="polite" {
-            (first_sentence(&scene.view.glance(), scene.locale))
+            (first_sentence(&scene.view.summary(), scene.locale))
             @if let Some(warning) = warning { " " a href="#problems" { (warning) } }
         }
     }
@@ -113,36 +113,38 @@ pub(super) fn plugs(scene: &Scene<'_>) -> Html {
 }
 
 /// Returns the button that may fix a problem: its label, advice that refers to it, and its action.
-fn remedy(problem: &Problem) -> Option<(&'static str, &'static str, Deed)> {
+fn remedy(problem: &Problem) -> Option<(&'static str, &'static str, PageAction)> {
     let (ProblemSubject::Radiator { name } | ProblemSubject::Service { name }) = &problem.subject else {
         let advice = "check the address that the details name, then send a test";
         return (problem.code == ProblemCode::NotifyFails).then_some((
             "Send a test",
             advice,
-            Deed::TestNotifications,
+            PageAction::TestNotifications,
         ));
     };
     Some(match problem.code {
         ProblemCode::RadiatorUnreachable => (
             "It’s off on purpose",
             "check its power and its network cable. If you have unplugged it, say so here",
-            Deed::Off { radiator: name.parse().ok()?, power_off: true },
+            PageAction::Off { radiator: name.parse().ok()?, power_off: true },
         ),
         ProblemCode::RadiatorStillOff => {
-            ("Switch it on", "switch it on to use it again", Deed::On { radiator: name.parse().ok()? })
+            ("Switch it on", "switch it on to use it again", PageAction::On { radiator: name.parse().ok()? })
         }
         ProblemCode::Heat | ProblemCode::Price => (
             "Test its sensors",
             "check the battery and the connection of what the details name, then test it",
-            Deed::TestSensors { radiator: name.parse().ok()? },
+            PageAction::TestSensors { radiator: name.parse().ok()? },
         ),
-        ProblemCode::ServiceSilent => {
-            ("Restart it", "look at its log, or restart it", Deed::Restart { service: name.parse().ok()? })
-        }
+        ProblemCode::ServiceSilent => (
+            "Restart it",
+            "look at its log, or restart it",
+            PageAction::Restart { service: name.parse().ok()? },
+        ),
         ProblemCode::BackupAtRisk => (
             "Back up now",
             "check that the place for its backups is connected, then back up",
-            Deed::BackUp { service: problem.service().and_then(|it| it.parse().ok()) },
+            PageAction::BackUp { service: problem.service().and_then(|it| it.parse().ok()) },
         ),
         _ => return None,
     })
@@ -198,7 +200,7 @@ pub(super) fn card(scene: &Scene<'_>, problem: &Problem) -> Html {
     let remedy = remedy(problem);
     // Advice for a terminal moves into the details if a button does the same.
     let is_for_terminal =
-        |deed: &Deed| marked_command(hint).is_some_and(|command| deed.command().starts_with(command));
+        |deed: &PageAction| marked_command(hint).is_some_and(|command| deed.command().starts_with(command));
     let advice = remedy.as_ref().filter(|(.., deed)| is_for_terminal(deed)).map(|(_, advice, _)| *advice);
 
     html! {

@@ -5,7 +5,7 @@ use super::scene::Scene;
 use super::widgets::{action, action_with, sentence};
 use maud::{Html, html};
 use thermidor_api::format::listed;
-use thermidor_api::page::action::Deed;
+use thermidor_api::page::action::PageAction;
 use thermidor_api::page::view::{MailboxView, PendingRestore};
 use thermidor_api::recovery::{RestoreLine, progress_text};
 use thermidor_model::ServiceName;
@@ -91,10 +91,10 @@ fn question_card(scene: &Scene<'_>, service: &ServiceName, question: &Question) 
             h2 { "Which data should " (scene.title(service.as_str())) " have?" }
             p { (sentence(&question_text(scene, question))) }
             @if let Some(backup) = backup {
-                @let deed = Deed::RestoreSnapshot { service: service.clone(), snapshot: backup.snapshot.clone() };
+                @let deed = PageAction::RestoreSnapshot { service: service.clone(), snapshot: backup.snapshot.clone() };
                 (action(scene, &format!("Restore {}", backup_text(scene, backup)), &deed))
             }
-            (action(scene, "Start it with the copy in the home", &Deed::CancelRestore { service: service.clone() }))
+            (action(scene, "Start it with the copy in the home", &PageAction::CancelRestore { service: service.clone() }))
         }
     }
 }
@@ -108,12 +108,12 @@ fn card(scene: &Scene<'_>, service: ServiceName, line: &RestoreLine) -> Html {
             @if line.waits_for_a_person {
                 @if line.undone { p { "It is undone. The restored files are set aside." } }
                 @else { p { "It is done. The files that it has replaced are set aside." } }
-                (action(scene, if line.undone { "Use the restored files again" } else { "Undo the restore" }, &Deed::UndoRestore { service: service.clone() }))
-                (action(scene, "Delete what is set aside", &Deed::KeepRestore { service }))
+                (action(scene, if line.undone { "Use the restored files again" } else { "Undo the restore" }, &PageAction::UndoRestore { service: service.clone() }))
+                (action(scene, "Delete what is set aside", &PageAction::KeepRestore { service }))
             } @else {
                 p { (sentence(waiting.as_deref().unwrap_or(&line.state))) }
                 @if let (Some((done, total)), None) = (line.progress, &waiting) { p.soft { (progress_text(done, total, line.left_s)) } }
-                @if let Some(pending) = pending { (action(scene, cancel_label(pending, line), &Deed::CancelRestore { service })) }
+                @if let Some(pending) = pending { (action(scene, cancel_label(pending, line), &PageAction::CancelRestore { service })) }
             }
         }
     }
@@ -131,8 +131,12 @@ fn cancel_label(pending: &PendingRestore, line: &RestoreLine) -> &'static str {
 
 /// Renders a form that begins a restore. Such a restore only adds files, so the form asks for no confirmation.
 fn form(scene: &Scene<'_>, label: &str, service: &ServiceName, fields: Html) -> Html {
-    let deed =
-        Deed::Restore { service: service.clone(), path: String::new(), as_of: None, deleted_since: None };
+    let deed = PageAction::Restore {
+        service: service.clone(),
+        path: String::new(),
+        as_of: None,
+        deleted_since: None,
+    };
     action_with(scene, label, &deed, fields)
 }
 

@@ -7,7 +7,7 @@ use super::translations::Word;
 use super::widgets::{action, deed_field, facts, no_changes, sentence, unavailable};
 use super::{charts, problems};
 use maud::{Html, html};
-use thermidor_api::page::action::Deed;
+use thermidor_api::page::action::PageAction;
 use thermidor_api::states::RadiatorState;
 use thermidor_api::status::RadiatorLine;
 use thermidor_api::verdict::{failover_warning, not_off_yet, unplugging_caveat};
@@ -81,7 +81,7 @@ fn change(scene: &Scene<'_>, name: &RadiatorName, line: &RadiatorLine, setting: 
             }
             @if setting.is_held {
                 form #follow .action method="post" action="/do" {
-                    (deed_field(&Deed::FollowSchedule { radiator: name.clone() }))
+                    (deed_field(&PageAction::FollowSchedule { radiator: name.clone() }))
                     button disabled[!scene.home.quorum] { (scene.say(Word::BackToSchedule)) }
                 }
             }
@@ -170,8 +170,8 @@ fn radiator(scene: &Scene<'_>, name: &RadiatorName, line: &RadiatorLine) -> Html
                 ("Element", element_w.zip(heat).map(|(most, it)| format!("{:.0} of {most:.0} W, {}", it.given.element, measured(it.element_is_metered)))),
                 ("Learned", Some(learned.map_or("nothing yet".into(), |(loss, capacity)| format!("{loss:.1} W/K, {capacity:.0} kJ/K")))),
             ]))
-            (action(scene, "Test the sensors", &Deed::TestSensors { radiator: radiator() }))
-            (action(scene, if is_heat_off { "Switch the heat on" } else { "Switch the heat off" }, &Deed::SetHeat { radiator: radiator(), on: is_heat_off }))
+            (action(scene, "Test the sensors", &PageAction::TestSensors { radiator: radiator() }))
+            (action(scene, if is_heat_off { "Switch the heat on" } else { "Switch the heat off" }, &PageAction::SetHeat { radiator: radiator(), on: is_heat_off }))
         }
     }
 }
@@ -190,7 +190,7 @@ fn switch_off_progress(scene: &Scene<'_>, line: &RadiatorLine) -> String {
 
 /// The card that switches a radiator off, says when it can be unplugged, and brings it back.
 fn power_card(scene: &Scene<'_>, name: &RadiatorName, line: &RadiatorLine) -> Html {
-    let off = |power_off| Deed::Off { radiator: name.clone(), power_off };
+    let off = |power_off| PageAction::Off { radiator: name.clone(), power_off };
     let has_heater = scene.view.rooms.get(&line.name).is_some_and(|plan| plan.element_w > 0.0);
     let is_prepared = line.state == RadiatorState::PoweredOff;
 
@@ -200,7 +200,7 @@ fn power_card(scene: &Scene<'_>, name: &RadiatorName, line: &RadiatorLine) -> Ht
             @if has_heater { p { b { "If you unplug it, unplug its heater too" } ": nothing controls that while the radiator has no power." } }
             @if is_prepared { p role="status" { (switch_off_progress(scene, line)) } }
             @if is_prepared || line.state == RadiatorState::Off {
-                (action(scene, "Switch it on", &Deed::On { radiator: name.clone() }))
+                (action(scene, "Switch it on", &PageAction::On { radiator: name.clone() }))
             } @else {
                 (action(scene, "Switch it off", &off(false)))
             }

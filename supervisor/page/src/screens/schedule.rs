@@ -34,7 +34,7 @@ fn period(view: &HomeView, row: usize, span: Option<&ComfortSpan>, locale: &Loca
                 @for day in 0..7_u16 {
                     label {
                         (locale.weekday(usize::from(day)))
-                        input type="checkbox" name={ "day." (row) "." (day) } checked[days.is_none_or(|days| days.has(day))];
+                        input type="checkbox" name={ "day." (row) "." (day) } checked[days.is_none_or(|days| days.contains(day))];
                     }
                 }
             }

@@ -8,7 +8,7 @@ use super::widgets::{action, facts, icon, marked, no_changes, unavailable};
 use maud::{Html, html};
 use thermidor_api::format::bytes;
 use thermidor_api::page::SiteFacts;
-use thermidor_api::page::action::Deed;
+use thermidor_api::page::action::PageAction;
 use thermidor_api::states::RadiatorState;
 use thermidor_api::verdict::is_unreachable;
 use thermidor_model::name::UnixMs;
@@ -63,7 +63,7 @@ fn radiators(scene: &Scene<'_>) -> Html {
                     } }
                 }
             }
-            (action(scene, "Check the home", &Deed::Doctor))
+            (action(scene, "Check the home", &PageAction::Doctor))
         }
     }
 }
@@ -130,13 +130,13 @@ fn people(scene: &Scene<'_>) -> Html {
                             b { (login.person) } " · " (login.role) @if scene.view.own_login == Some(login.number) { " · " b { "this device" } }
                             small { (login.device.as_deref().unwrap_or("Token")) @if !login.over_tls { ", without HTTPS" } ". " (last_use(scene, login.seen_ms)) "." }
                         }
-                        (action(scene, "Revoke", &Deed::Revoke { who: login.number.to_string() }))
+                        (action(scene, "Revoke", &PageAction::Revoke { who: login.number.to_string() }))
                     }
                 }
                 @for link in &list.links {
                     li #(link.id()) {
                         span { b { (link.person) } " · " (link.role) small { "An unused link, until " (scene.when(Some(link.expires_ms))) "." } }
-                        (action(scene, "Revoke", &Deed::Revoke { who: link.id() }))
+                        (action(scene, "Revoke", &PageAction::Revoke { who: link.id() }))
                     }
                 }
             }

@@ -6,7 +6,7 @@ use super::translations::Word;
 use maud::{Html, html};
 use qrcode::{Color, QrCode};
 use thermidor_api::CommandError;
-use thermidor_api::page::action::Deed;
+use thermidor_api::page::action::PageAction;
 use thermidor_api::page::view::AppKind;
 
 /// An icon, and the parts of an app's name that suggest it.
@@ -47,24 +47,24 @@ pub(super) fn sentence(text: &str) -> Html {
 }
 
 /// Renders the hidden field with a form's action, which the form's other fields can fill in.
-pub(super) fn deed_field(deed: &Deed) -> Html {
+pub(super) fn deed_field(deed: &PageAction) -> Html {
     html! { input type="hidden" name="deed" value=(serde_json::json!(deed)); }
 }
 
 /// An admin's button, with its command.
-pub(super) fn action(scene: &Scene<'_>, label: &str, deed: &Deed) -> Html {
+pub(super) fn action(scene: &Scene<'_>, label: &str, deed: &PageAction) -> Html {
     // These actions take something away from everybody or replace data, so the script asks first.
     let is_drastic = matches!(
         deed,
-        Deed::Stop { .. }
-            | Deed::Off { .. }
-            | Deed::Update { .. }
-            | Deed::UndoUpdate { .. }
-            | Deed::RestoreSnapshot { .. }
-            | Deed::KeepRestore { .. }
-            | Deed::CancelRestore { .. }
-            | Deed::UndoRestore { .. }
-            | Deed::Revoke { .. }
+        PageAction::Stop { .. }
+            | PageAction::Off { .. }
+            | PageAction::Update { .. }
+            | PageAction::UndoUpdate { .. }
+            | PageAction::RestoreSnapshot { .. }
+            | PageAction::KeepRestore { .. }
+            | PageAction::CancelRestore { .. }
+            | PageAction::UndoRestore { .. }
+            | PageAction::Revoke { .. }
     );
     let question = is_drastic.then(|| format!("{label}?\n\n{}", deed.command()));
 
@@ -76,11 +76,11 @@ pub(super) fn action(scene: &Scene<'_>, label: &str, deed: &Deed) -> Html {
 }
 
 /// A button after fields that fill its deed in. It shows no command, which would have placeholders.
-pub(super) fn action_with(scene: &Scene<'_>, label: &str, deed: &Deed, fields: Html) -> Html {
+pub(super) fn action_with(scene: &Scene<'_>, label: &str, deed: &PageAction, fields: Html) -> Html {
     html! { form.action method="post" action="/do" { (deed_field(deed)) (fields) (button(scene, label, deed)) } }
 }
 
-fn button(scene: &Scene<'_>, label: &str, deed: &Deed) -> Html {
+fn button(scene: &Scene<'_>, label: &str, deed: &PageAction) -> Html {
     html! { button disabled[deed.is_change() && !scene.home.quorum] { (label) } }
 }
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::sync::LazyLock;
 use thermidor_api::page::Right;
-use thermidor_api::page::action::Deed;
+use thermidor_api::page::action::PageAction;
 use thermidor_api::page::view::PendingRestore;
 use thermidor_model::backup_check::Question;
 use thermidor_model::page::PageRole::{self, Admin, Family, Read};
@@ -82,7 +82,7 @@ fn texts(html: &str, language: Language) -> Vec<String> {
 }
 
 /// Each form that does something to the home.
-fn deeds(html: &str) -> impl Iterator<Item = (Deed, &str)> {
+fn deeds(html: &str) -> impl Iterator<Item = (PageAction, &str)> {
     between(html, "<form", "</form>").filter_map(|form| {
         let deed = between(form, "name=\"deed\" value=\"", "\"").next()?;
         Some((serde_json::from_str(&unescaped(deed)).unwrap(), form))
@@ -192,7 +192,7 @@ fn only_the_admin_has_the_admins_buttons_and_each_shows_its_command() {
 fn a_room_has_minus_and_plus_only_if_they_would_change_its_heat() {
     let rooms = |home, role| {
         let radiator = |(deed, _)| {
-            if let Deed::Target { radiator, .. } = deed { Some(radiator.to_string()) } else { None }
+            if let PageAction::Target { radiator, .. } = deed { Some(radiator.to_string()) } else { None }
         };
         Vec::from_iter(deeds(&home_screen(home, role)).filter_map(radiator))
     };
@@ -406,7 +406,7 @@ fn a_waiting_restore_names_its_mailbox_and_its_disk_and_can_be_cancelled() {
     for path in ["/mail", "/backups"] {
         let card = between(&pages[path], "id=\"restore-mail\"", "</section>").next().unwrap();
         assert!(card.contains(": marie</h2>") && !card.contains("Copying"), "{card}");
-        assert_eq!(deeds(card).next().unwrap().0, Deed::CancelRestore { service: mail.clone() });
+        assert_eq!(deeds(card).next().unwrap().0, PageAction::CancelRestore { service: mail.clone() });
     }
 }
 
@@ -425,7 +425,9 @@ fn the_admin_chooses_the_data_of_a_held_service() {
 
     let pages = BTreeMap::from_iter(home.pages(Some(Admin), English));
     let card = between(&pages["/backups"], "id=\"held-mail\"", "</section>").next().unwrap();
-    let choices =
-        [Deed::RestoreSnapshot { service: service.clone(), snapshot }, Deed::CancelRestore { service }];
+    let choices = [
+        PageAction::RestoreSnapshot { service: service.clone(), snapshot },
+        PageAction::CancelRestore { service },
+    ];
     assert_eq!(Vec::from_iter(deeds(card).map(|(deed, _)| deed)), choices);
 }

@@ -409,7 +409,7 @@ impl StoredHome {
         let error = CommandError::new(self.text("there is no such page")).into();
         let Some(role) = role else {
             let pages = [
-                ("/", entry::visitor(&self.view.glance(), &site, &locale)),
+                ("/", entry::visitor(&self.view.summary(), &site, &locale)),
                 ("/link", entry::link(&self.link(), true, &site, &locale)),
                 ("/dead-link", entry::dead_link(&site, &locale)),
                 ("/failure", entry::failure(&error, true, &site, &locale)),

@@ -63,10 +63,10 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
     // Registered before each start: if the lease ends from now on, the guard kills what the start produces.
     containers.register_container(service, epoch).await.context("registering the app with the guard")?;
 
-    containers.shared.lock().note_start_request(service);
+    containers.shared.lock().record_start_request(service);
     decided.start.iter().for_each(|part| part_gates::close(containers, service, part));
     let started = join_all(decided.start.iter().map(|part| start_part(containers, plan, part, epoch))).await;
-    containers.shared.lock().note_start_return(service);
+    containers.shared.lock().record_start_return(service);
     containers.refresh().await;
     containers.follow_apps();
     app_files::watch_jobs(containers, service, &decided.start);
@@ -77,8 +77,8 @@ pub async fn start(containers: &Containers, service: &ServiceName, epoch: u64) -
             Ok(()) => info!(%service, epoch, ms = began.elapsed().as_millis() as u64, "started {part}"),
             Err(e) => {
                 if is_refusal(&e) {
-                    let refused = |run: &mut AppRun| run.note_refusal(part, &e.to_string(), uptime_ms());
-                    containers.shared.lock().note_in_app_run(service, refused);
+                    let refused = |run: &mut AppRun| run.record_refusal(part, &e.to_string(), uptime_ms());
+                    containers.shared.lock().update_app_run(service, refused);
                 }
                 failures.push(format!("starting {part}: {e}"));
             }
@@ -100,11 +100,11 @@ fn is_refusal(error: &EngineError) -> bool {
 async fn is_outdated(containers: &Containers, plan: &AppPlan) -> bool {
     let service = &plan.service;
     let hash = plan.hash();
-    if containers.shared.lock().container(service).is_none_or(|seen| seen.found.plan_hash == hash) {
+    if containers.shared.lock().container(service).is_none_or(|seen| seen.status.plan_hash == hash) {
         return false;
     }
     containers.refresh().await;
-    containers.shared.lock().container(service).is_some_and(|seen| !seen.current && !seen.found.running)
+    containers.shared.lock().container(service).is_some_and(|seen| !seen.is_current && !seen.status.running)
 }
 
 /// Starts one part. Once its container has started only `post_start:` is left, for which no stop waits.
@@ -116,7 +116,7 @@ async fn start_part(
 ) -> Result<(), EngineError> {
     let service = &plan.service;
     let last_start =
-        || containers.shared.lock().container(service)?.found.parts.get(part)?.started_at.clone();
+        || containers.shared.lock().container(service)?.status.parts.get(part)?.started_at.clone();
     let before = last_start();
     let until_unwanted = async {
         while last_start() == before || is_wanted(containers, service, epoch) {
@@ -165,7 +165,7 @@ pub async fn register_group(
 
 pub fn running_parts(containers: &Containers, service: &ServiceName) -> BTreeMap<PartName, ContainerStatus> {
     let observed = containers.shared.lock();
-    let parts = observed.container(service).into_iter().flat_map(|seen| &seen.found.parts);
+    let parts = observed.container(service).into_iter().flat_map(|seen| &seen.status.parts);
     parts.filter(|(_, part)| part.running).map(|(name, part)| (name.clone(), part.clone())).collect()
 }
 
@@ -173,8 +173,8 @@ pub fn running_parts(containers: &Containers, service: &ServiceName) -> BTreeMap
 pub async fn stop_parts(containers: &Containers, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
     let Some((decided, _)) = decision(containers, service, epoch) else { return Ok(()) };
     let state = containers.node.state().borrow();
-    let record_stops = |run: &mut AppRun| decided.stop.iter().for_each(|part| run.note_part_stop(part));
-    containers.shared.lock().note_in_app_run(service, record_stops);
+    let record_stops = |run: &mut AppRun| decided.stop.iter().for_each(|part| run.record_part_stop(part));
+    containers.shared.lock().update_app_run(service, record_stops);
 
     let app = containers.specs.sealed.app(&state, service);
     let app = app.as_ref();
@@ -213,7 +213,7 @@ pub async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) ->
         return stopped;
     }
     // This also asks the kernel what still runs.
-    containers.note_engine_failure(&error);
+    containers.record_engine_failure(&error);
     stopped
 }
 
@@ -264,6 +264,6 @@ pub async fn prepare_shared_folders(containers: &Containers, app: &ServiceName) 
 pub fn shared_folders_are_open(containers: &Containers, app: &ServiceName) -> bool {
     let state = containers.node.state().borrow();
     let observed = containers.shared.lock();
-    let mut folders = observed.container(app).into_iter().flat_map(|seen| &seen.found.folders);
+    let mut folders = observed.container(app).into_iter().flat_map(|seen| &seen.status.folders);
     folders.all(|folder| observed.is_folder_open(&state, containers.node.id(), folder))
 }

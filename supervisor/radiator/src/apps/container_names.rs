@@ -24,8 +24,7 @@ impl MemberCall for ContainerNamesRequest {
     type Response = BTreeMap<PartName, String>;
 }
 
-#[deprecated = "answer=>handle_request"]
-pub async fn answer(
+pub async fn handle_request(
     engine: &Engine,
     request: ContainerNamesRequest,
 ) -> Result<BTreeMap<PartName, String>, EngineError> {

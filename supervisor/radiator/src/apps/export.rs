@@ -5,7 +5,7 @@ use anyhow::{Context as _, bail, ensure};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use thermidor_api::CommandError;
-use thermidor_api::export::{ExportAnswer, ExportPlan, ExportSource};
+use thermidor_api::export::{ExportPlan, ExportResponse, ExportSource};
 use thermidor_api::sources::SOURCES_MAX_BYTES;
 use thermidor_model::failure::Failure;
 use thermidor_model::name::HomeName;
@@ -34,23 +34,22 @@ pub struct ExportedProject {
 impl ContainerSpecs {
     /// Responds to an export request. `current` is the state that the leader has confirmed. Without a majority `local`
     /// is used, because the data must still get out.
-    #[deprecated = "answer_export=>handle_export"]
-    pub async fn answer_export(
+    pub async fn handle_export(
         &self,
         current: Option<&State>,
         local: &State,
         name: &ServiceName,
-    ) -> Result<ExportAnswer, CommandError> {
+    ) -> Result<ExportResponse, CommandError> {
         let state = current.unwrap_or(local);
         if !state.services.contains_key(name) && state.volumes_of(name).next().is_none() {
             return Err(state.unknown_service(name).into());
         }
         if let Some(radiator) = still_ending_on(state, name) {
-            return Ok(ExportAnswer::Ending { radiator });
+            return Ok(ExportResponse::Ending { radiator });
         }
 
         match self.export_plan(state, name).await {
-            Ok(plan) => Ok(ExportAnswer::Ready { plan: Box::new(plan), is_current: current.is_some() }),
+            Ok(plan) => Ok(ExportResponse::Ready { plan: Box::new(plan), is_current: current.is_some() }),
             Err(e) => Err(CommandError::from(e).context(format!("can't export {name}"))),
         }
     }
@@ -319,7 +318,7 @@ mod tests {
     use std::sync::Arc;
     use thermidor_model::state::ImageVersion;
     use thermidor_model::testing::declare;
-    use thermidor_model::update::{AppliedChange, FormerService, Update, UpdateStage, UpdateWish};
+    use thermidor_model::update::{AppliedChange, FormerService, Update, UpdateOptions, UpdateStage};
     use thermidor_testing::small_home::SmallHome;
 
     const HOME: &str = "home: maison\nradiators: { salon: { heats: room, power: 250 } }\n";
@@ -382,11 +381,11 @@ mod tests {
         leaving.declared.as_mut().unwrap().spec = parsed("");
         for mut ending in [stopping, leaving] {
             ending.services.get_mut(&notes).unwrap().active = Some(me);
-            let answer = specs.answer_export(Some(&ending), &state, &notes).await;
-            assert!(matches!(answer, Ok(ExportAnswer::Ending { .. })));
+            let answer = specs.handle_export(Some(&ending), &state, &notes).await;
+            assert!(matches!(answer, Ok(ExportResponse::Ending { .. })));
         }
-        let without_leader = specs.answer_export(None, &state, &notes).await;
-        assert!(matches!(without_leader, Ok(ExportAnswer::Ready { is_current: false, .. })));
+        let without_leader = specs.handle_export(None, &state, &notes).await;
+        assert!(matches!(without_leader, Ok(ExportResponse::Ready { is_current: false, .. })));
 
         let mut without = parsed("");
         let mut updating = state.clone();
@@ -397,13 +396,13 @@ mod tests {
         };
         let update = Update {
             number: 1,
-            wish: UpdateWish { changes: BTreeMap::new(), wait_s: 1, timeout_s: 1 },
+            options: UpdateOptions { changes: BTreeMap::new(), wait_s: 1, timeout_s: 1 },
             stage: UpdateStage::Fetching,
             since_ms: 0,
             snapshot: None,
             keeps_data: false,
             undo: Default::default(),
-            why: Default::default(),
+            causes: Default::default(),
             applied: Some(AppliedChange { images: vec![], rolls_back: true, former: Some(Box::new(former)) }),
         };
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_host::ticks::within;
-use thermidor_model::folder_observation::{FolderLook, KnownFolder};
+use thermidor_model::folder_observation::{FolderObservation, KnownFolder};
 use thermidor_model::state::Role;
 use thermidor_model::{Command, Outcome, ServiceName, State};
 use thermidor_worker::Worker;
@@ -21,7 +21,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const KNOWN_POLL_ROUNDS: u64 = 5;
 
 /// The observation of each folder by its path, or `None` if the folder is missing or can't be read.
-type Observations = BTreeMap<String, Option<FolderLook>>;
+type Observations = BTreeMap<String, Option<FolderObservation>>;
 
 /// Inspects the host folders of all apps, and keeps the results for the report.
 pub struct HostFolderMonitor {
@@ -91,7 +91,7 @@ async fn inspect_folders(
     let is_in_use = is_active && runs_as_declared(containers, app);
     let paths = folders.iter().filter(|(_, known)| is_in_use || known.is_none());
     let paths: Vec<String> = paths.map(|(path, _)| (*path).to_owned()).collect();
-    let observations = containers.engine.look_at_folders(app, paths).await.ok();
+    let observations = containers.engine.inspect_folders(app, paths).await.ok();
     if is_in_use && with_known {
         mounts.check(containers, state, app, observations.as_ref()).await;
     }
@@ -115,7 +115,7 @@ async fn inspect_folders(
 
         if was != Some(&now) {
             let was = was.cloned();
-            let command = Command::NoteHostFolder { app: app.clone(), path, was, now, accepted_on: None };
+            let command = Command::RecordHostFolder { app: app.clone(), path, was, now, accepted_on: None };
             // The next round tries again.
             match containers.node.propose(command, within(COMMAND_TIMEOUT)).await {
                 Ok(Outcome::Refused(reason)) => debug!(%app, "a folder was not recorded: {reason}"),
@@ -133,7 +133,7 @@ fn runs_as_declared(containers: &Containers, app: &ServiceName) -> bool {
     let Some(Ok(plan)) = plans.get(app) else { return false };
     let hash = plan.hash();
     let observed = containers.shared.lock();
-    observed.container(app).is_some_and(|seen| seen.found.running && seen.found.plan_hash == hash)
+    observed.container(app).is_some_and(|seen| seen.status.running && seen.status.plan_hash == hash)
 }
 
 /// Carries out `thermidor service accept-folders`, which declares the app's folders right as they are on this
@@ -156,7 +156,7 @@ pub async fn accept(containers: &Containers, app: ServiceName) -> Result<Vec<Str
     }
 
     let paths = folders.keys().map(|path| (*path).to_owned()).collect();
-    let observations = containers.engine.look_at_folders(&app, paths).await;
+    let observations = containers.engine.inspect_folders(&app, paths).await;
     let mut existing = Vec::new();
     for (path, observation) in observations.map_err(|e| CommandError::new(e.to_string()))? {
         let Some(observation) = observation else {
@@ -169,7 +169,7 @@ pub async fn accept(containers: &Containers, app: ServiceName) -> Result<Vec<Str
     let mut sentences = Vec::new();
     for (path, observation) in existing {
         let was = folders[path.as_str()].cloned();
-        if was.as_ref().is_some_and(|was| observation.lack(&was.least_on(node.id()), &path).is_none()) {
+        if was.as_ref().is_some_and(|was| observation.lack(&was.required_on(node.id()), &path).is_none()) {
             continue;
         }
 
@@ -182,7 +182,7 @@ pub async fn accept(containers: &Containers, app: ServiceName) -> Result<Vec<Str
 
         let now = KnownFolder::accepted(&observation, node.id());
         let accepted_on = Some(node.id());
-        propose_command(node, Command::NoteHostFolder { app: app.clone(), path, was, now, accepted_on })
+        propose_command(node, Command::RecordHostFolder { app: app.clone(), path, was, now, accepted_on })
             .await?;
     }
     Ok(sentences)

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use thermidor_host::mountinfo;
 use thermidor_model::event::RestartCause;
-use thermidor_model::folder_observation::FolderLook;
+use thermidor_model::folder_observation::FolderObservation;
 use thermidor_model::spec::{MountSource, Restart};
 use thermidor_model::{Problem, ProblemCode, ServiceName, State};
 
@@ -31,7 +31,7 @@ impl MountWatch {
         containers: &Containers,
         state: &State,
         app: &ServiceName,
-        observations: Option<&BTreeMap<String, Option<FolderLook>>>,
+        observations: Option<&BTreeMap<String, Option<FolderObservation>>>,
     ) {
         if containers.shared.lock().service(app).is_stopping() {
             return;
@@ -87,7 +87,7 @@ fn replaced_mount<'a>(
     of_radiator: &BTreeMap<String, Option<mountinfo::MountEntry>>,
 ) -> Option<(&'a str, Restart)> {
     state.declared_app(app)?.parts.iter().find_map(|(name, part)| {
-        let pid = containers.shared.lock().container(app)?.found.parts.get(name)?.pid?;
+        let pid = containers.shared.lock().container(app)?.status.parts.get(name)?.pid?;
         let of_part = mountinfo::of_process(pid).ok()?;
         part.mounts.iter().find_map(|mount| {
             let MountSource::Host { path, .. } = &mount.source else { return None };

@@ -150,13 +150,13 @@ pub(super) fn is_coming_up(
     let observed = containers.shared.lock();
     let report = observed.apps().decisions().get(service).and_then(|decided| decided.parts.get(part));
     if report.is_none_or(|it| {
-        it.state.is_trouble()
+        it.state.is_problem()
             || matches!(it.state, PartState::Completed | PartState::Healthy | PartState::Stopped)
     }) {
         return false;
     }
 
-    let pid = observed.container(service).and_then(|seen| seen.found.parts.get(part)?.pid);
+    let pid = observed.container(service).and_then(|seen| seen.status.parts.get(part)?.pid);
     drop(observed);
     let Some(Ok(open)) = pid.map(PortQueues::of) else { return true };
     // Its settings may name another port than its image.

@@ -5,7 +5,7 @@ use crate::containers::Containers;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_model::ServiceName;
-use thermidor_model::app_start::{HealthAnswer, PartState};
+use thermidor_model::app_start::{HealthTestResult, PartState};
 use thermidor_model::spec::PartName;
 use tokio::task::JoinHandle;
 
@@ -71,7 +71,7 @@ async fn inquire(containers: Containers, app: ServiceName, part: PartName) {
 }
 
 fn report_failure(containers: &Containers, app: &ServiceName, part: &str, started_at: &str, error: &str) {
-    containers.shared.lock().note_in_app_run(app, |run| run.note_test_failure(part, started_at, error));
+    containers.shared.lock().update_app_run(app, |run| run.record_test_failure(part, started_at, error));
     containers.shared.wake_reconciler();
 }
 
@@ -95,11 +95,11 @@ async fn test_while_wanted(containers: Containers, app: ServiceName, part: PartN
 
     while awaited_start(&containers, &app, &part).as_ref() == Some(&start) {
         let answer = match containers.engine.test_part_health(&app, &part).await {
-            Ok(None) => Some(HealthAnswer::NoTest),
+            Ok(None) => Some(HealthTestResult::NoTest),
             Ok(Some(Ok(()))) => {
                 let since: Instant = *passing_since.get_or_insert_with(Instant::now);
                 let is_first = start.1 == 1 || containers.engine.has_filled_a_folder(&app, &part).await;
-                (!is_first || since.elapsed() >= FIRST_START_STABLE_TIME).then_some(HealthAnswer::Passed)
+                (!is_first || since.elapsed() >= FIRST_START_STABLE_TIME).then_some(HealthTestResult::Passed)
             }
             failed => {
                 tracing::debug!(service = %app, "the health test of {part} has not passed: {failed:?}");
@@ -115,7 +115,7 @@ async fn test_while_wanted(containers: Containers, app: ServiceName, part: PartN
         };
 
         if let Some(answer) = answer {
-            containers.shared.lock().note_in_app_run(&app, |run| run.note_health(&part, &start.0, answer));
+            containers.shared.lock().update_app_run(&app, |run| run.record_health(&part, &start.0, answer));
             break;
         }
         tokio::time::sleep((began.elapsed() / 20).clamp(RETRY_DELAY_MIN, RETRY_DELAY_MAX)).await;

@@ -48,9 +48,9 @@ pub(super) fn release_when_ready(containers: &Containers, service: &ServiceName,
             }
         }
 
-        containers.shared.lock().note_in_app_run(&service, |run| {
+        containers.shared.lock().update_app_run(&service, |run| {
             if run.epoch() == epoch {
-                run.note_servers_ready(&job);
+                run.record_servers_ready(&job);
             }
         });
         containers.shared.wake_reconciler();

@@ -76,7 +76,8 @@ async fn record(containers: &Containers, state: &State, service: &ServiceName) -
     // container with an earlier declaration.
     containers.refresh().await;
     if has_completed() {
-        propose_command(&containers.node, Command::NoteCompletion { service: service.clone(), run }).await?;
+        propose_command(&containers.node, Command::RecordCompletion { service: service.clone(), run })
+            .await?;
     }
     Ok(())
 }

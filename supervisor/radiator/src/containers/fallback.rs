@@ -126,7 +126,7 @@ impl Containers {
         let service = &plan.service;
         let state = self.node.state().borrow();
         let trial = self.trial_of(plan)?;
-        let reason = trial.why_rejected(&wanted_image(&state, plan))?;
+        let reason = trial.rejection_reason(&wanted_image(&state, plan))?;
         let text = format!("{service} is back on its previous image, because the new one failed ({reason})");
         let hint = format!("`thermidor update {service}` builds the new one again and tries it");
         Some(Problem::new(ProblemCode::ImageFailed, text).about(service).advise(": ", hint))
@@ -175,7 +175,7 @@ impl Containers {
             return Ok(());
         }
 
-        let was_rolled_back = trial.why_rejected(&wanted).is_some();
+        let was_rolled_back = trial.rejection_reason(&wanted).is_some();
         let version = if was_rolled_back { PREVIOUS_IMAGE } else { wanted.version().unwrap_or_default() };
         let Some((finding, since)) = self.trial_finding(plan, version, watched) else { return Ok(()) };
         let next = trial.clone().after(&wanted, finding, since.elapsed());
@@ -183,7 +183,7 @@ impl Containers {
             return Ok(());
         }
 
-        let rejection = next.as_ref().and_then(|next| next.why_rejected(&wanted)).map(str::to_owned);
+        let rejection = next.as_ref().and_then(|next| next.rejection_reason(&wanted)).map(str::to_owned);
         let is_rolled_back = rejection.is_some();
         if is_rolled_back && !self.offer_previous_image(plan, &trial).await? {
             return Ok(());
@@ -214,7 +214,7 @@ impl Containers {
         let hash = plan.hash();
         let now = Instant::now();
         let mut observed = self.shared.lock();
-        let found = &observed.container(service)?.found;
+        let found = &observed.container(service)?.status;
         if observed.is_engine_down() || found.plan_hash != hash || found.image_version != version {
             return None;
         }

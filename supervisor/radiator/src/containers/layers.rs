@@ -33,7 +33,7 @@ fn started_containers(found: &ContainerStatus) -> Vec<&ContainerStatus> {
 }
 
 fn listed_containers(containers: &Containers) -> Vec<ContainerStatus> {
-    containers.shared.lock().containers().values().map(|seen| seen.found.clone()).collect()
+    containers.shared.lock().containers().values().map(|seen| seen.status.clone()).collect()
 }
 
 /// Records each run that outdates the layers on other radiators. No start waits for that.
@@ -72,7 +72,7 @@ impl Worker for RunRecorder {
             if !state.is_new_run(&found.service, node, epoch) {
                 continue;
             }
-            let command = Command::NoteRun { service: found.service.clone(), node, epoch };
+            let command = Command::RecordRun { service: found.service.clone(), node, epoch };
             let recorded = propose_command(&self.containers.node, command).await;
             recorded.with_context(|| format!("can't tell the home that {} has run here", found.service))?;
         }
@@ -140,7 +140,7 @@ impl Worker for LayerMonitor {
         }
         drop(state);
 
-        let error = match self.containers.engine.tend_set_aside().await {
+        let error = match self.containers.engine.maintain_set_aside().await {
             Ok(with_data) => {
                 self.containers.shared.lock().record_data_set_aside(with_data);
                 None

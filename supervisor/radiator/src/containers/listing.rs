@@ -41,7 +41,7 @@ impl Containers {
         let listed = match self.engine.list().await {
             Ok(listed) => listed,
             Err(e) => {
-                self.note_engine_failure(&e);
+                self.record_engine_failure(&e);
                 let is_slow = matches!(e, EngineError::Slow { .. });
                 return if is_slow { ListingEnd::TimedOut } else { ListingEnd::Answered };
             }
@@ -58,15 +58,15 @@ impl Containers {
         let identities = self.image_identities(&listed).await;
         let mut seen: BTreeMap<ServiceName, ObservedContainer> = listed
             .into_iter()
-            .map(|found| {
-                let current = match Planned::of(&plans, &found.service) {
-                    Some(Ok(_)) => current.contains(&found.service),
+            .map(|status| {
+                let current = match Planned::of(&plans, &status.service) {
+                    Some(Ok(_)) => current.contains(&status.service),
                     // The container cannot be configured (a secret is missing): that must not stop one that runs.
-                    Some(Err(_)) => found.running,
+                    Some(Err(_)) => status.running,
                     None => false,
                 };
-                let awaits_image = awaiting.contains(&found.service);
-                (found.service.clone(), ObservedContainer { found, current, awaits_image })
+                let awaits_image = awaiting.contains(&status.service);
+                (status.service.clone(), ObservedContainer { status, is_current: current, awaits_image })
             })
             .collect();
 
@@ -76,13 +76,13 @@ impl Containers {
         for (service, container) in &seen {
             let readiness = match Planned::of(&plans, service) {
                 Some(Err(failure)) => readiness_without_plan(failure),
-                _ if container.current || stand_ins.contains(service) => Readiness::Ready,
+                _ if container.is_current || stand_ins.contains(service) => Readiness::Ready,
                 _ => continue,
             };
-            observed.note_readiness(service, &readiness);
+            observed.update_readiness(service, &readiness);
         }
         for (service, readiness) in lacking {
-            observed.note_readiness(&service, &readiness);
+            observed.update_readiness(&service, &readiness);
         }
 
         // A stopped part gets its new container when it starts, and `apply` does not wait for that.

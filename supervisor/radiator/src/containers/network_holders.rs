@@ -108,7 +108,7 @@ async fn maintain_holders(containers: &Containers) -> Result<(), EngineError> {
         }
     }
 
-    containers.engine.tend_network_holders(is_standby, is_busy).await
+    containers.engine.maintain_network_holders(is_standby, is_busy).await
 }
 
 #[cfg(test)]

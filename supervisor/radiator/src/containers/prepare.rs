@@ -18,15 +18,15 @@ impl Planned<'_> {
         let Containers { engine, shared, .. } = containers;
         match self {
             Self::Service(plan) => match containers.remember_previous_image(plan).await {
-                Ok(()) => engine.prepare_locked(plan, || shared.no_start(&plan.service)).await,
+                Ok(()) => engine.prepare_locked(plan, || shared.lock_start(&plan.service)).await,
                 Err(e) if e.is_temporary() => Readiness::Preparing(e.to_string()),
                 Err(e) => Readiness::Failed(e.failure()),
             },
             Self::App(plan) => {
                 let lock_volumes = async {
-                    let mut held = vec![shared.no_start(&plan.service).await];
+                    let mut held = vec![shared.lock_start(&plan.service).await];
                     for folder in plan.shared_folders() {
-                        held.push(shared.no_start(folder).await);
+                        held.push(shared.lock_start(folder).await);
                     }
                     held
                 };
@@ -56,7 +56,7 @@ impl Containers {
 
                 let image = plan.images();
                 // An older container may start meanwhile.
-                let is_current = self.shared.lock().container(service).is_some_and(|seen| seen.current);
+                let is_current = self.shared.lock().container(service).is_some_and(|seen| seen.is_current);
                 if !is_current && !self.has_stand_in(service) {
                     let meanwhile = self.shared.lock().begin_preparation(service, &image);
                     self.shared.record_readiness(service, meanwhile);

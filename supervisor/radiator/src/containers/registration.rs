@@ -15,7 +15,7 @@ use tracing::{info, warn};
 impl Containers {
     /// Registers the container with the guard before it starts in this epoch.
     pub async fn register_container(&self, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
-        let id = self.shared.lock().container(service).map(|s| s.found.id.clone());
+        let id = self.shared.lock().container(service).map(|s| s.status.id.clone());
         self.guard.register_container(service, epoch, id.context("the service has no container here")?).await
     }
 
@@ -33,7 +33,7 @@ impl Containers {
     pub async fn register_cgroup(&self, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
         let pid = {
             let observed = self.shared.lock();
-            let container = observed.container(service).map(|seen| &seen.found);
+            let container = observed.container(service).map(|seen| &seen.status);
             container.filter(|status| status.running && status.epoch == epoch).and_then(|status| status.pid)
         };
         let pid = pid.context("the container ended right after its start")?;
@@ -46,8 +46,8 @@ impl Containers {
         self.refresh().await;
         let running: Vec<(ServiceName, u64)> = {
             let observed = self.shared.lock();
-            let running = observed.containers().iter().filter(|(_, seen)| seen.found.running);
-            running.map(|(name, seen)| (name.clone(), seen.found.epoch)).collect()
+            let running = observed.containers().iter().filter(|(_, seen)| seen.status.running);
+            running.map(|(name, seen)| (name.clone(), seen.status.epoch)).collect()
         };
 
         for (service, epoch) in running {
@@ -77,7 +77,7 @@ impl Containers {
     /// Whether what runs here under that name is an app. home.yaml may say otherwise by now.
     pub fn runs_as_app(&self, service: &ServiceName) -> bool {
         let state = self.node.state().borrow();
-        self.shared.lock().container(service).is_some_and(|seen| is_app(&state, &seen.found))
+        self.shared.lock().container(service).is_some_and(|seen| is_app(&state, &seen.status))
     }
 
     /// Whether a container or an app still runs, or may. The kernel knows that while the engine is away.
@@ -107,7 +107,7 @@ impl Containers {
             let known = registry.services.get(service);
             // The last folder of its control group names it, as its id does.
             let id = known.and_then(|known| known.place.cgroup()?.file_name()?.to_str());
-            let found = ContainerStatus {
+            let status = ContainerStatus {
                 epoch: known.map_or(0, |known| known.epoch),
                 running: known.is_some_and(|known| !known.place.is_empty().unwrap_or(false)),
                 pid: known.and_then(|known| known.pid),
@@ -119,7 +119,7 @@ impl Containers {
                     .collect(),
                 ..ContainerStatus::new(service.clone(), id.unwrap_or_default().to_owned())
             };
-            ObservedContainer { found, current: true, awaits_image: false }
+            ObservedContainer { status, is_current: true, awaits_image: false }
         };
         active.map(|(service, _)| (service.clone(), container(service))).collect()
     }

@@ -129,7 +129,7 @@ async fn egress_problem(
         let own = networks.iter().filter(|route| route.interface.starts_with(BRIDGES));
         let closed: Option<Vec<_>> =
             own.map(|it| firewall.way_out_closed_by(&it.interface, it.network)).collect();
-        if let Some(advice) = closed?.first()?.opening_way_out() {
+        if let Some(advice) = closed?.first()?.advice_for_way_out() {
             return Some(no_way_out("the firewall keeps containers from the internet".into(), advice));
         }
     }

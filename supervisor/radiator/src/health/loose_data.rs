@@ -10,7 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 use thermidor_host::error_chain::chain;
 use thermidor_model::layer::LayerTie;
-use thermidor_model::spec::suggest::shell_word;
+use thermidor_model::spec::suggest::shell_quote;
 use thermidor_model::{NodeId, Problem, ProblemCode, RadiatorName, ServiceName, State};
 use thermidor_raft::Node;
 use thermidor_services::docker::{ContainerStatus, EngineError, LooseData, SetAside};
@@ -29,9 +29,8 @@ impl MemberCall for CheckLayers {
 }
 
 impl CheckLayers {
-    #[deprecated = "answer=>handle"]
-    pub async fn answer(self, containers: &Containers) -> Result<Option<LayerTie>, EngineError> {
-        let found = containers.shared.lock().container(&self.0).map(|seen| seen.found.clone());
+    pub async fn handle(self, containers: &Containers) -> Result<Option<LayerTie>, EngineError> {
+        let found = containers.shared.lock().container(&self.0).map(|seen| seen.status.clone());
         let Some(found) = found else { return Ok(None) };
         let findings = containers.engine.check_layers(&found).await?;
 
@@ -46,7 +45,7 @@ impl CheckLayers {
 /// The services that must not leave this radiator for heat.
 pub(crate) fn ties(observed: &Observed, state: &State, node: NodeId) -> BTreeMap<ServiceName, LayerTie> {
     let tied = |(name, seen): (&ServiceName, &ObservedContainer)| {
-        Some((name.clone(), tie(observed, state, node, &seen.found)?))
+        Some((name.clone(), tie(observed, state, node, &seen.status)?))
     };
     observed.containers().iter().filter_map(tied).collect()
 }
@@ -87,7 +86,7 @@ pub async fn left_by_move(
     to: &RadiatorName,
 ) -> Vec<String> {
     // Without a leader the move itself fails.
-    let Some(observed) = leader.ask_observed().await else { return Vec::new() };
+    let Some(observed) = leader.query_observed().await else { return Vec::new() };
     let mut moving: BTreeSet<&ServiceName> =
         state.spec().map(|home| home.group_of(service)).unwrap_or_default();
     moving.insert(service);
@@ -156,8 +155,8 @@ fn layer_data_problem(service: &ServiceName, radiator: &str, data: &LooseData, h
             format!(
                 "have the app write it to a volume. For a settings file, run `thermidor exec {service}/{part} -- cat {} > \
                  {}` beside the Compose file, add `- ./{name}:{file}` to the `volumes:` of {part} and {apply}",
-                shell_word(file),
-                shell_word(&name)
+                shell_quote(file),
+                shell_quote(&name)
             )
         }
         (None, None) => format!("have {service} write it to a volume"),
@@ -185,7 +184,7 @@ fn set_aside_problem(aside: &SetAside, radiator: &str) -> Option<Problem> {
         copies.display()
     );
 
-    let quote = |path: &Path| shell_word(&path.to_string_lossy()).to_string();
+    let quote = |path: &Path| shell_quote(&path.to_string_lossy()).to_string();
     let copy = match &aside.part {
         Some(part) => format!("thermidor cp --archive {} {service}/{part}:FOLDER", quote(&copies.join("."))),
         None => format!("tar -cC {} . | thermidor exec -T {service} -- tar -xC FOLDER", quote(&copies)),
@@ -209,11 +208,11 @@ mod tests {
     /// `mail` has no recipe, and its container has run on radiator 1.
     fn home() -> (Observed, State) {
         let state = serving_home(3, 1);
-        let found =
+        let status =
             ContainerStatus { started_at: Some("08:00".into()), ..ContainerStatus::new(mail(), "1".into()) };
         let mut observed = Observed::default();
         observed.assume_containers(
-            [(mail(), ObservedContainer { found, current: true, awaits_image: false })].into(),
+            [(mail(), ObservedContainer { status, is_current: true, awaits_image: false })].into(),
         );
         observed.record_layers(&mail(), Some(LayerFindings::default()));
         (observed, state)
@@ -225,7 +224,7 @@ mod tests {
 
     fn own_volume(observed: &mut Observed, path: &str) {
         let own = OwnVolume { name: "f00d".into(), path: path.into() };
-        observed.edit_container(&mail()).found.unkept.push(own);
+        observed.edit_container(&mail()).status.unkept.push(own);
     }
 
     fn loose(part: Option<&str>, file: &str, folder: Option<&str>) -> LooseData {

@@ -11,7 +11,7 @@ const IDLE_ENTRYPOINT: &str = "entrypoint: sh -c \"sleep infinity\"";
 
 /// The services that have left the home and whose containers can be removed without a loss.
 pub(crate) fn strays_without_data(observed: &Observed, state: &State) -> Vec<ServiceName> {
-    let all = observed.containers().values().map(|container| &container.found);
+    let all = observed.containers().values().map(|container| &container.status);
     let unused = all.filter(|found| is_stray(found, state) && found.unkept.is_empty());
     unused.map(|found| found.service.clone()).collect()
 }
@@ -23,7 +23,7 @@ fn is_stray(found: &ContainerStatus, state: &State) -> bool {
 /// Returns the warnings that `status` shows about data in the images' own volumes.
 pub(crate) fn warnings(observed: &Observed, state: &State) -> Vec<String> {
     let mut lines = Vec::new();
-    for found in observed.containers().values().map(|container| &container.found) {
+    for found in observed.containers().values().map(|container| &container.status) {
         if is_stray(found, state) {
             lines.extend(left_behind(found));
         } else {
@@ -109,7 +109,7 @@ mod tests {
 
     /// A radiator on which mail's container has own volumes at these paths.
     fn observed(running: bool, paths: &[&str]) -> Observed {
-        let found = ContainerStatus {
+        let status = ContainerStatus {
             epoch: 1,
             running,
             unkept: paths
@@ -120,7 +120,7 @@ mod tests {
         };
         let mut observed = Observed::default();
         observed.assume_containers(
-            [(mail(), ObservedContainer { found, current: true, awaits_image: false })].into(),
+            [(mail(), ObservedContainer { status, is_current: true, awaits_image: false })].into(),
         );
         observed
     }

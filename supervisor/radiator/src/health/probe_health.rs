@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 use thermidor_model::telemetry::{ProbeLeg, ProbeReport};
 use thermidor_services::docker;
-use thermidor_services::probe::Probed;
+use thermidor_services::probe::ProbeOutcome;
 
 /// How soon a failure is checked again.
 const RECHECK_DELAY: Duration = Duration::from_secs(5);
@@ -20,11 +20,9 @@ const UNHEALTHY_INTERVAL_MAX: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProbeSchedule {
     /// Interval between two probes of a healthy service.
-    #[deprecated = "every=>interval"]
-    pub every: Duration,
+    pub interval: Duration,
     /// How long it may take to answer for the first time after a start.
-    #[deprecated = "patience=>start_timeout"]
-    pub patience: Duration,
+    pub start_timeout: Duration,
 }
 
 /// The health of one instance.
@@ -39,7 +37,7 @@ pub struct Health {
     healthy: Option<bool>,
     has_answered: bool,
     silent_since: Option<Instant>,
-    last: Option<(Instant, Probed)>,
+    last: Option<(Instant, ProbeOutcome)>,
 }
 
 impl Health {
@@ -67,7 +65,7 @@ impl Health {
     /// Adopts a changed interval.
     pub fn set_schedule(&mut self, schedule: ProbeSchedule, now: Instant) {
         if self.schedule != schedule {
-            self.next = self.next.min(now + schedule.every);
+            self.next = self.next.min(now + schedule.interval);
             self.schedule = schedule;
         }
     }
@@ -84,24 +82,24 @@ impl Health {
     }
 
     /// Takes the result of a probe.
-    pub fn record(&mut self, probed: Probed, now: Instant) {
+    pub fn record(&mut self, probed: ProbeOutcome, now: Instant) {
         let age = now.duration_since(self.started);
         let wait = match probed.healthy {
             Some(true) => {
                 self.failure_count = 0;
                 self.healthy = Some(true);
-                self.schedule.every
+                self.schedule.interval
             }
             // A probe that could not be made says nothing about the service.
             None => RECHECK_DELAY,
-            Some(false) if self.healthy.is_none() && age < self.schedule.patience => {
+            Some(false) if self.healthy.is_none() && age < self.schedule.start_timeout => {
                 (age / 4).clamp(START_INTERVAL_MIN, START_INTERVAL_MAX)
             }
             Some(false) => {
                 self.failure_count += 1;
                 if self.failure_count >= 2 {
                     self.healthy = Some(false);
-                    self.schedule.every.min(UNHEALTHY_INTERVAL_MAX)
+                    self.schedule.interval.min(UNHEALTHY_INTERVAL_MAX)
                 } else {
                     RECHECK_DELAY
                 }
@@ -122,7 +120,7 @@ impl Health {
     /// Whether the instance may still be starting. It is not waited for if a probe can't be made, and says why.
     pub fn is_awaited(&self) -> bool {
         let is_impossible =
-            |(_, last): &(Instant, Probed)| last.healthy.is_none() && !last.trouble.is_empty();
+            |(_, last): &(Instant, ProbeOutcome)| last.healthy.is_none() && !last.problem.is_empty();
         self.healthy.is_none() && !self.last.as_ref().is_some_and(is_impossible)
     }
 
@@ -138,18 +136,18 @@ impl Health {
 
     /// What went wrong in the last probe.
     pub fn last_error(&self) -> Option<String> {
-        self.last.as_ref().map(|(_, probed)| probed.trouble.clone()).filter(|t| !t.is_empty())
+        self.last.as_ref().map(|(_, probed)| probed.problem.clone()).filter(|t| !t.is_empty())
     }
 
     /// Returns the report for the leader, or `None` before the first probe has ended.
     pub fn report(&self, now: Instant) -> Option<ProbeReport> {
         let (at, probed) = self.last.as_ref()?;
         let ms = |d: Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
-        let legs = probed.legs.iter().map(|l| ProbeLeg { name: l.name.into(), took_ms: ms(l.took) });
+        let legs = probed.legs.iter().map(|l| ProbeLeg { name: l.name.into(), took_ms: ms(l.duration) });
         Some(ProbeReport {
             healthy: self.healthy,
             age_ms: ms(now.duration_since(*at)),
-            trouble: probed.trouble.clone(),
+            trouble: probed.problem.clone(),
             legs: legs.collect(),
             is_refusal: probed.is_refusal,
         })
@@ -170,13 +168,13 @@ mod tests {
         }
     }
 
-    fn probe_result(healthy: Option<bool>) -> Probed {
+    fn probe_result(healthy: Option<bool>) -> ProbeOutcome {
         let trouble = if healthy == Some(false) { "delivery: no answer in 30 s" } else { "" };
-        Probed { healthy, ..Probed::unknown(trouble) }
+        ProbeOutcome { healthy, ..ProbeOutcome::unknown(trouble) }
     }
 
     const SCHEDULE: ProbeSchedule =
-        ProbeSchedule { every: Duration::from_secs(300), patience: Duration::from_secs(120) };
+        ProbeSchedule { interval: Duration::from_secs(300), start_timeout: Duration::from_secs(120) };
 
     #[test]
     fn a_failure_counts_only_after_a_second_probe() {
@@ -184,7 +182,7 @@ mod tests {
         let mut health = Health::new(&container(3), SCHEDULE, now);
         assert!(health.is_due(now) && health.report(now).is_none(), "at once after a start");
         health.record(probe_result(Some(true)), now);
-        assert!(!health.is_due(now + RECHECK_DELAY) && health.is_due(now + SCHEDULE.every));
+        assert!(!health.is_due(now + RECHECK_DELAY) && health.is_due(now + SCHEDULE.interval));
 
         health.record(probe_result(Some(false)), now);
         assert_eq!(health.healthy(), Some(true));
@@ -205,11 +203,11 @@ mod tests {
     #[test]
     fn only_a_service_that_has_answered_falls_silent_and_a_refusal_is_an_answer() {
         let now = Instant::now();
-        let silence = Probed { is_silent: true, ..probe_result(Some(false)) };
+        let silence = ProbeOutcome { is_silent: true, ..probe_result(Some(false)) };
         let mut health = Health::new(&container(3), SCHEDULE, now);
         health.record(silence.clone(), now);
         assert_eq!((health.fell_silent(), health.is_awaited()), (None, true));
-        health.record(Probed::unknown("it waits for the home's first friend"), now);
+        health.record(ProbeOutcome::unknown("it waits for the home's first friend"), now);
         assert!(!health.is_awaited());
 
         for probed in [probe_result(Some(true)), silence.clone()] {
@@ -226,7 +224,7 @@ mod tests {
         let begun = Instant::now();
         let mut health = Health::new(&container(3), SCHEDULE, begun);
         let mut at = begun;
-        while at < begun + SCHEDULE.patience {
+        while at < begun + SCHEDULE.start_timeout {
             health.record(probe_result(Some(false)), at);
             assert_eq!(health.healthy(), None);
             assert!(health.is_due(at + START_INTERVAL_MAX));
@@ -243,7 +241,7 @@ mod tests {
     #[test]
     fn a_pause_does_not_use_up_the_time_to_start() {
         let begun = Instant::now();
-        let pause = 2 * SCHEDULE.patience;
+        let pause = 2 * SCHEDULE.start_timeout;
         let mut health = Health::new(&container(3), SCHEDULE, begun);
         health.skip(pause, begun + pause);
         for _ in 0..2 {
@@ -261,7 +259,7 @@ mod tests {
         assert!(!health.is_about(&restarted));
 
         health.record(probe_result(Some(true)), now);
-        health.set_schedule(ProbeSchedule { every: Duration::from_secs(10), ..SCHEDULE }, now);
+        health.set_schedule(ProbeSchedule { interval: Duration::from_secs(10), ..SCHEDULE }, now);
         assert!(health.is_due(now + Duration::from_secs(10)));
         assert_eq!(health.report(now + Duration::from_secs(9)).unwrap().age_ms, 9000);
     }

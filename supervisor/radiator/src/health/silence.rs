@@ -125,7 +125,7 @@ mod tests {
     use thermidor_model::event::RestartCause;
     use thermidor_model::restore::Restore;
     use thermidor_model::testing::{flood, mail, record, serving_home};
-    use thermidor_model::update::{Update, UpdateStage, UpdateWish};
+    use thermidor_model::update::{Update, UpdateOptions, UpdateStage};
 
     struct WatchedPort {
         watch: PortWatch,
@@ -208,18 +208,18 @@ mod tests {
         restored.restores.insert(mail(), Restore::new(1, Default::default(), false, 0));
 
         let mut updated = serving_home(3, 1);
-        let wish = UpdateWish { changes: Default::default(), wait_s: 60, timeout_s: 300 };
+        let options = UpdateOptions { changes: Default::default(), wait_s: 60, timeout_s: 300 };
         let stage = UpdateStage::Fetching;
-        let why = Default::default();
+        let causes = Default::default();
         let update = Update {
             number: 1,
-            wish,
+            options,
             stage,
             since_ms: 0,
             snapshot: None,
             keeps_data: false,
             undo: Default::default(),
-            why,
+            causes,
             applied: None,
         };
         updated.updates.insert(mail(), update);

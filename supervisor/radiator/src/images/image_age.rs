@@ -77,8 +77,8 @@ fn running_recipe_images(containers: &Containers) -> Vec<String> {
         let is_recipe = declared.is_some_and(|declared| declared.recipe.is_some());
         let Some(Ok(plan)) = plans.get(service) else { continue };
         let is_built = matches!(plan.image, ImageSource::Build { .. });
-        if is_recipe && is_built && container.found.running && !container.found.image.is_empty() {
-            images.push(container.found.image.clone());
+        if is_recipe && is_built && container.status.running && !container.status.image.is_empty() {
+            images.push(container.status.image.clone());
         }
     }
     images
@@ -87,9 +87,9 @@ fn running_recipe_images(containers: &Containers) -> Vec<String> {
 /// Returns the ages in days for a report. They are computed each time, so a wrong clock has no effect once it is
 /// corrected.
 pub(crate) fn days(observed: &Observed, now_ms: UnixMs) -> BTreeMap<ServiceName, u64> {
-    let running = observed.containers().iter().filter(|(_, container)| container.found.running);
+    let running = observed.containers().iter().filter(|(_, container)| container.status.running);
     let ages = running.filter_map(|(service, container)| {
-        let installed_ms = observed.packages_installed_ms().get(&container.found.image)?;
+        let installed_ms = observed.packages_installed_ms().get(&container.status.image)?;
         Some((service.clone(), now_ms.saturating_sub(*installed_ms) / DAY_MS))
     });
     ages.collect()
@@ -105,14 +105,14 @@ mod tests {
     #[test]
     fn the_age_follows_the_clock_and_the_image_that_runs() {
         let age = |image: &str, today: u64| {
-            let found = ContainerStatus {
+            let status = ContainerStatus {
                 epoch: 1,
                 image: image.into(),
                 running: true,
                 ..ContainerStatus::new(mail(), "container".into())
             };
 
-            let container = ObservedContainer { found, current: true, awaits_image: false };
+            let container = ObservedContainer { status, is_current: true, awaits_image: false };
             let mut observed = Observed::default();
             observed.assume_containers([(mail(), container)].into());
             observed.record_package_times([("sha256:old".into(), 100 * DAY_MS)].into());

@@ -75,12 +75,11 @@ impl MemberCall for ExportImage {
 /// Requests the next chunk of an export. The response is `MORE` or `LAST`, followed by the next bytes.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[deprecated = "NextPiece=>NextChunk"]
-pub enum NextPiece {
+pub enum NextChunk {
     Piece { ticket: u64 },
 }
 
-impl MemberCall for NextPiece {
+impl MemberCall for NextChunk {
     const NAME: &'static str = "image";
     type Response = RawBytes;
 }
@@ -166,7 +165,7 @@ impl Drop for WantedHere<'_> {
 /// The next bytes of an export, and whether more follow.
 async fn next_chunk(node: &Node, from: NodeId, ticket: u64) -> io::Result<(Bytes, bool)> {
     let RawBytes(chunk) =
-        call(node, from, &NextPiece::Piece { ticket }, CHUNK_TIMEOUT).await.map_err(io::Error::other)?;
+        call(node, from, &NextChunk::Piece { ticket }, CHUNK_TIMEOUT).await.map_err(io::Error::other)?;
     let has_more = *chunk.first().ok_or(io::ErrorKind::UnexpectedEof)? == MORE;
     Ok((chunk.slice(1..), has_more))
 }
@@ -284,8 +283,7 @@ impl ImageHandover {
     }
 
     /// Tells another radiator whether an image is here.
-    #[deprecated = "answer_has=>handle_has_image"]
-    pub async fn answer_has(&self, request: HasImage) -> Result<Holding, EngineError> {
+    pub async fn handle_has_image(&self, request: HasImage) -> Result<Holding, EngineError> {
         let HasImage::Has { image, architecture } = request;
         if architecture == ARCH { self.holding(&image).await } else { Ok(Holding::Nothing) }
     }
@@ -322,9 +320,8 @@ impl ImageHandover {
         Ok(offered.map_or(Holding::Nothing, Holding::Here))
     }
 
-    #[deprecated = "piece=>handle_next_chunk"]
-    pub async fn piece(&self, to: NodeId, request: NextPiece) -> Result<RawBytes, ExportError> {
-        let NextPiece::Piece { ticket } = request;
+    pub async fn handle_next_chunk(&self, to: NodeId, request: NextChunk) -> Result<RawBytes, ExportError> {
+        let NextChunk::Piece { ticket } = request;
         let mut export = self.exports.lock().remove(&(to, ticket)).ok_or(ExportError::Ended)?;
 
         let mut chunk = vec![MORE];

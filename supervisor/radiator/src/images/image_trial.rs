@@ -48,8 +48,7 @@ impl ImageTrial {
     }
 
     /// Returns why the previous image runs in place of the wanted one, or `None` if it does not.
-    #[deprecated = "why_rejected=>rejection_reason"]
-    pub fn why_rejected(&self, wanted: &ImageSource) -> Option<&str> {
+    pub fn rejection_reason(&self, wanted: &ImageSource) -> Option<&str> {
         let failure = self.failure.as_ref().filter(|failure| failure.reference == wanted.reference());
         failure.map(|failure| failure.why.as_str())
     }
@@ -150,12 +149,12 @@ mod tests {
     #[test]
     fn a_previous_image_that_has_worked_stays_until_there_is_another_build() {
         let rolled_back = works(fails(new_trial(), 0), &mail_image()).unwrap();
-        assert_eq!(rolled_back.why_rejected(&mail_image()), Some("no IMAP"));
+        assert_eq!(rolled_back.rejection_reason(&mail_image()), Some("no IMAP"));
         assert_eq!(fails(rolled_back.clone(), 1000), rolled_back);
-        assert!(rolled_back.why_rejected(&mail_image().at_version(Some(FIRST_BUILD.into()))).is_some());
+        assert!(rolled_back.rejection_reason(&mail_image().at_version(Some(FIRST_BUILD.into()))).is_some());
 
         let rebuilt = mail_image().at_version(Some("7".into()));
-        assert_eq!(rolled_back.why_rejected(&rebuilt), None);
+        assert_eq!(rolled_back.rejection_reason(&rebuilt), None);
         assert_eq!(works(rolled_back, &rebuilt), None);
     }
 
@@ -163,9 +162,9 @@ mod tests {
     fn while_both_images_fail_the_new_one_stays_for_longer_each_time() {
         let mut trial = fails(fails(new_trial(), 0), 0);
         for minutes in [10, 20, 40] {
-            assert_eq!(fails(trial.clone(), minutes - 1).why_rejected(&mail_image()), None);
+            assert_eq!(fails(trial.clone(), minutes - 1).rejection_reason(&mail_image()), None);
             let rolled_back = fails(trial, minutes);
-            assert!(rolled_back.why_rejected(&mail_image()).is_some());
+            assert!(rolled_back.rejection_reason(&mail_image()).is_some());
             trial = fails(rolled_back, 0);
         }
         assert_eq!(works(trial, &mail_image()), None);

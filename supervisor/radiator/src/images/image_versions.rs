@@ -171,7 +171,7 @@ pub(crate) async fn ensure_not_outdated(
     if state.has_restored_images(service) {
         containers.refresh().await;
         let observed = containers.shared.lock();
-        let fits = observed.container(service).is_some_and(|seen| seen.current && !seen.awaits_image);
+        let fits = observed.container(service).is_some_and(|seen| seen.is_current && !seen.awaits_image);
         anyhow::ensure!(
             fits && !observed.is_engine_down(),
             "its container lacks the image that belongs to its files, and is replaced first"
@@ -179,7 +179,7 @@ pub(crate) async fn ensure_not_outdated(
     }
 
     let Some(update) = state.updates.get(service) else { return Ok(()) };
-    let is_current = containers.shared.lock().container(service).is_some_and(|seen| seen.current);
+    let is_current = containers.shared.lock().container(service).is_some_and(|seen| seen.is_current);
     anyhow::ensure!(
         !(state.awaits_snapshot(service) && is_current),
         "it waits for the snapshot before its update"
@@ -188,12 +188,12 @@ pub(crate) async fn ensure_not_outdated(
     let has_returned = update.applied.is_some() && update.has_gone_back();
     let planned = if has_returned { plan_hash(containers, service) } else { None };
     let has_other_version = |seen: &ObservedContainer| {
-        if !seen.found.running && planned.as_ref().is_some_and(|hash| *hash != seen.found.plan_hash) {
+        if !seen.status.running && planned.as_ref().is_some_and(|hash| *hash != seen.status.plan_hash) {
             return true;
         }
-        update.wish.changes.iter().any(|(part, change)| {
+        update.options.changes.iter().any(|(part, change)| {
             let agreed = state.agreed_version(service, part, &change.image).unwrap_or_default();
-            container_of(&seen.found, part).is_some_and(|found| found.image_version != agreed)
+            container_of(&seen.status, part).is_some_and(|found| found.image_version != agreed)
         })
     };
     if !containers.shared.lock().container(service).is_some_and(has_other_version) {
@@ -202,8 +202,9 @@ pub(crate) async fn ensure_not_outdated(
 
     containers.refresh().await;
     let observed = containers.shared.lock();
-    let fits =
-        |seen: &ObservedContainer| seen.current && !(seen.awaits_image && is_rejected(update, &seen.found));
+    let fits = |seen: &ObservedContainer| {
+        seen.is_current && !(seen.awaits_image && is_rejected(update, &seen.status))
+    };
     let is_known = !observed.is_engine_down();
     anyhow::ensure!(
         is_known && observed.container(service).is_some_and(fits),
@@ -215,7 +216,7 @@ pub(crate) async fn ensure_not_outdated(
 /// Whether a container has the version from which an update has gone back. Any other may stand in for a missing image.
 fn is_rejected(update: &Update, whole: &ContainerStatus) -> bool {
     update.has_gone_back()
-        && update.wish.changes.iter().any(|(part, change)| {
+        && update.options.changes.iter().any(|(part, change)| {
             container_of(whole, part).is_some_and(|found| found.image_version == change.new)
         })
 }
@@ -241,7 +242,7 @@ fn unagreed(
         images.into_iter().flat_map(|(name, parts)| parts.into_iter().map(move |part| (name.clone(), part)));
     let unagreed = all.filter_map(|(service, (part, source))| {
         let epoch = state.services.get(&service).filter(|placed| placed.active == Some(node))?.epoch;
-        let whole = &containers.get(&service).filter(|container| container.current)?.found;
+        let whole = &containers.get(&service).filter(|container| container.is_current)?.status;
         let counts = part != WHOLE_SERVICE || (whole.running && whole.epoch == epoch);
         let is_open =
             matches!(&source, ImageSource::Pull { reference, version: None, .. } if !reference.contains('@'));
@@ -360,16 +361,16 @@ async fn send_progress(connection: &mut ApiConnection, text: String) -> Result<(
 mod tests {
     use super::*;
     use thermidor_model::testing::{done, mail, serving_home};
-    use thermidor_model::update::{UpdateEnd, UpdateStage, UpdateWish, VersionChange};
+    use thermidor_model::update::{UpdateEnd, UpdateOptions, UpdateStage, VersionChange};
 
     fn running(epoch: u64) -> BTreeMap<ServiceName, ObservedContainer> {
-        let found = ContainerStatus {
+        let status = ContainerStatus {
             epoch,
             image: "sha256:1".into(),
             running: true,
             ..ContainerStatus::new(mail(), "container".into())
         };
-        [(mail(), ObservedContainer { found, current: true, awaits_image: false })].into()
+        [(mail(), ObservedContainer { status, is_current: true, awaits_image: false })].into()
     }
 
     #[test]
@@ -377,16 +378,16 @@ mod tests {
         let change = VersionChange { image: "mail".into(), old: None, new: "7".into() };
         let update = Update {
             number: 1,
-            wish: UpdateWish { changes: [(String::new(), change)].into(), wait_s: 1, timeout_s: 1 },
+            options: UpdateOptions { changes: [(String::new(), change)].into(), wait_s: 1, timeout_s: 1 },
             stage: UpdateStage::Over(UpdateEnd::WentBack),
             since_ms: 0,
             snapshot: None,
             keeps_data: false,
             undo: Default::default(),
-            why: Default::default(),
+            causes: Default::default(),
             applied: None,
         };
-        let old = running(1).remove(&mail()).unwrap().found;
+        let old = running(1).remove(&mail()).unwrap().status;
         assert!(!is_rejected(&update, &old));
         assert!(is_rejected(&update, &ContainerStatus { image_version: "7".into(), ..old }));
     }
@@ -402,7 +403,7 @@ mod tests {
     #[test]
     fn a_part_that_does_not_run_gets_a_version_too() {
         let mut containers = running(0);
-        let whole = &mut containers.get_mut(&mail()).unwrap().found;
+        let whole = &mut containers.get_mut(&mail()).unwrap().status;
         whole.running = false;
         whole.parts = [("job".to_owned(), whole.clone())].into();
         let images = [("job".to_owned(), ImageSource::pull("notes:1"))].into();

@@ -43,7 +43,7 @@ impl AddressRelease {
         }
 
         let before = before.filter(|(address, _)| address.epoch == lease.epoch);
-        if lease.left_ms == 0 {
+        if lease.remaining_ms == 0 {
             // New clients are held back until the address is gone.
             self.leaving = before;
             return None;
@@ -118,8 +118,8 @@ mod tests {
     }
 
     /// A guard with the lease of epoch 7.
-    fn guard(left_ms: u64) -> StatusReply {
-        let lease = StatusLease { name: ADDRESS.into(), epoch: 7, left_ms, cgroup: None, pid: None };
+    fn guard(remaining_ms: u64) -> StatusReply {
+        let lease = StatusLease { name: ADDRESS.into(), epoch: 7, remaining_ms, cgroup: None, pid: None };
         StatusReply { leases: vec![lease], ..StatusReply::default() }
     }
 

@@ -30,13 +30,13 @@ impl BlockedPorts {
 
         for (kind, failed) in [(PortKind::Tcp, &status.failed), (PortKind::Udp, &status.failed_udp)] {
             let keeping_clients_out = in_family_of_address(failed, state);
-            let ports: BTreeMap<u16, &String> = failed.iter().map(|(at, why)| (at.port(), why)).collect();
+            let ports: BTreeMap<u16, &String> = failed.iter().map(|(at, error)| (at.port(), error)).collect();
             let mut named: BTreeMap<&ServiceName, usize> = BTreeMap::new();
-            for (port, why) in ports {
+            for (port, error) in ports {
                 let Some(service) = publisher(state, kind, port) else {
                     let here = ProblemSubject::Radiator { name: state.name_of(report.node) };
                     report.problems.extend(
-                        unpublished_port_problem(state, kind, port, why).map(|problem| problem.about(here)),
+                        unpublished_port_problem(state, kind, port, error).map(|problem| problem.about(here)),
                     );
                     continue;
                 };
@@ -45,16 +45,16 @@ impl BlockedPorts {
                 *count += 1;
                 // Until its import, the app's project serves on that port.
                 if *count <= NAMED_MAX && !state.awaits_first_import(service) {
-                    add_problem(report, service, port_problem(state, service, kind, port, why));
+                    add_problem(report, service, port_problem(state, service, kind, port, error));
                 }
 
-                let Some(why) = keeping_clients_out.get(&port).cloned() else { continue };
-                let why = if kind == PortKind::Udp { format!("over udp, {why}") } else { why };
+                let Some(error) = keeping_clients_out.get(&port).cloned() else { continue };
+                let error = if kind == PortKind::Udp { format!("over udp, {error}") } else { error };
                 let since = before.get(&(kind, port)).copied().unwrap_or(now);
                 self.since.insert((kind, port), since);
                 let blocked_ms = now.duration_since(since).as_millis() as u64;
                 if report.blocked_ports.get(service).is_none_or(|other| other.blocked_ms < blocked_ms) {
-                    report.blocked_ports.insert(service.clone(), BlockedPort { port, why, blocked_ms });
+                    report.blocked_ports.insert(service.clone(), BlockedPort { port, error, blocked_ms });
                 }
             }
         }

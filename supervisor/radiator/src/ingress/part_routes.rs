@@ -24,7 +24,7 @@ pub struct RunningPart {
 impl RunningPart {
     /// Returns a part of an app, or a service's container if `part` is `None`.
     pub fn of(observed: &Observed, service: &ServiceName, part: Option<&PartName>) -> Option<Self> {
-        let whole = &observed.container(service)?.found;
+        let whole = &observed.container(service)?.status;
         Some(match part {
             Some(part) => {
                 Self { pid: whole.parts.get(part)?.pid, addresses: observed.part_addresses(service, part) }

@@ -238,7 +238,7 @@ fn draw(state: &State, node: NodeId, backend: impl Fn(&ServiceName) -> Option<st
     Routes {
         open_to_internet: state.services.keys().filter(is_open).cloned().collect(),
         version: thermidor_ingress::ROUTES_VERSION,
-        park_max_ms: state.timing.park_max_ms,
+        park_max_ms: state.timing.park_timeout_ms,
         members: state.radiators().map(|(n, m)| (*n, SocketAddr::new(m.address.ip(), TUNNEL_PORT))).collect(),
         services: services.collect(),
         floating_address: spec.and_then(|spec| spec.address).map(|address| address.ip),

@@ -17,7 +17,7 @@ pub(super) async fn test_leader(dir: &std::path::Path) -> Leader {
     init(&InitOptions { data: data.clone(), home, radiator, listen, advertise: None, timing }).unwrap();
 
     let handlers = Default::default();
-    let options = StartOptions { data, listen, advertise: None, handlers, snapshot_every: None };
+    let options = StartOptions { data, listen, advertise: None, handlers, snapshot_interval: None };
     Leader::new(Node::start(options).await.unwrap())
 }
 

@@ -24,7 +24,7 @@ use thermidor_host::ticks::within;
 use thermidor_model::lease::{Connectivity, GrantedLeases, LeaseScope, TermStart};
 use thermidor_model::telemetry::{LeaseGrant, LeaseRequest, LeaseState, Observed, Report};
 use thermidor_model::{Command, KnownSince, NodeId, Outcome, Proposal, ServiceName, State};
-use thermidor_planner::placement::{Action, Now, Reason, UNREACHABLE_MAX_MS, plan, small_disks};
+use thermidor_planner::placement::{Action, Now, Reason, UNREACHABLE_TIMEOUT_MS, plan, small_disks};
 use thermidor_planner::voters;
 use thermidor_raft::{Leadership, Node, ProposeError, StateWatch};
 use thermidor_worker::{Stopped, Worker, Workers};
@@ -552,7 +552,7 @@ fn lift_bar_if_failed(
 fn is_at_rest(state: &State, observed: &Observed) -> bool {
     let is_here_or_gone = |node: &NodeId| {
         let silent_ms = observed.silent_ms.get(node).copied().unwrap_or(observed.leading_ms);
-        !(REST_SILENT_MAX_MS + 1..=UNREACHABLE_MAX_MS).contains(&silent_ms)
+        !(REST_SILENT_MAX_MS + 1..=UNREACHABLE_TIMEOUT_MS).contains(&silent_ms)
     };
     let held = |lease: &LeaseState| *lease == LeaseState::MayBeHeld;
     // A home that was recovered elsewhere is at rest once no service is active.

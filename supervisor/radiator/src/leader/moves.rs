@@ -28,7 +28,7 @@ impl Leader {
         let began = Instant::now();
         loop {
             // Without a leader the command itself fails.
-            let observed = self.ask_observed().await;
+            let observed = self.query_observed().await;
             let state = self.node.state().borrow();
             let to = member(&state, radiator)?;
             let warnings = match observed.and_then(|seen| move_obstacle(&state, &seen, now(), &service, to)) {
@@ -46,8 +46,8 @@ impl Leader {
                 }
             };
 
-            let done = propose_command(&self.node, Command::Wish { service, to }).await?;
-            return Ok(Warned { answer: done, warnings });
+            let done = propose_command(&self.node, Command::RequestMove { service, to }).await?;
+            return Ok(Warned { response: done, warnings });
         }
     }
 
@@ -59,9 +59,9 @@ impl Leader {
             ensure_clock_agrees(&self.node, "--until").await?;
         }
 
-        let observed = self.ask_observed().await.unwrap_or_default();
+        let observed = self.query_observed().await.unwrap_or_default();
         let done = propose_command(&self.node, Command::Off { node, off }).await?;
-        Ok(Warned { answer: done, warnings: off_warnings(&state, &observed, now(), node, off.power_off) })
+        Ok(Warned { response: done, warnings: off_warnings(&state, &observed, now(), node, off.power_off) })
     }
 
     /// The services that would not leave a radiator if it were switched off.
@@ -70,7 +70,7 @@ impl Leader {
         radiator: &RadiatorName,
         power_off: bool,
     ) -> Result<Vec<ServiceName>, CommandError> {
-        let observed = self.ask_observed().await.unwrap_or_default();
+        let observed = self.query_observed().await.unwrap_or_default();
         let state = self.node.state().borrow();
         let staying = staying_services(&state, &observed, now(), member(&state, radiator)?, power_off);
         Ok(staying.into_iter().map(|(name, _)| name).collect())
@@ -78,7 +78,7 @@ impl Leader {
 
     /// Ends the pause of a service on an unreachable radiator, so that an older replica of its volume can be promoted.
     pub async fn prepare_promotion(&self, volume: &VolumeName, to: NodeId) -> Result<(), CommandError> {
-        let observed = self.ask_observed().await;
+        let observed = self.query_observed().await;
         let mut states = self.node.state();
         let stop = observed.and_then(|seen| stop_for_promotion(&states.borrow(), &seen, volume, to));
         let Some(stop) = stop else { return Ok(()) };
@@ -92,9 +92,8 @@ impl Leader {
     }
 
     /// Returns as much of what the planner sees as every member can ask for, or `None` if no leader responds.
-    #[deprecated = "ask_observed=>query_observed"]
-    pub async fn ask_observed(&self) -> Option<Observed> {
-        let LeaderView { leader, reports, silent_ms, leading_ms, voters, .. } = self.ask_view().await?;
+    pub async fn query_observed(&self) -> Option<Observed> {
+        let LeaderView { leader, reports, silent_ms, leading_ms, voters, .. } = self.query_view().await?;
         Some(Observed { leader, reports, silent_ms, leading_ms, voters, ..Observed::default() })
     }
 

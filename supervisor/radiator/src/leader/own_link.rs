@@ -43,7 +43,7 @@ impl Worker for OwnLinkMonitor {
         let leadership = self.changes.borrow_and_update().clone();
         self.is_only_voter = leadership.is_only_voter();
         if self.is_only_voter && !self.leader.is_link_down(&leadership).await {
-            self.leader.node.note_only_voter_connected(&leadership);
+            self.leader.node.record_only_voter_connected(&leadership);
         }
         Ok(())
     }
@@ -105,7 +105,7 @@ mod tests {
         let leadership = leader.node.leadership().wait_for(Leadership::is_only_voter).await.unwrap().clone();
 
         let is_in_grace_when_steady = async || loop {
-            leader.node.note_only_voter_connected(&leadership);
+            leader.node.record_only_voter_connected(&leadership);
             if let (observed, Connectivity::Steady) = leader.observe(&leadership).unwrap() {
                 break observed.is_in_grace;
             }

@@ -90,8 +90,7 @@ impl MemberCall for ShowView {
 
 impl Leader {
     /// Returns what the leader knows, or `None` if no leader responds.
-    #[deprecated = "ask_view=>query_view"]
-    pub async fn ask_view(&self) -> Option<LeaderView> {
+    pub async fn query_view(&self) -> Option<LeaderView> {
         if let Ok(view) = self.view() {
             return Some(view);
         }
@@ -125,16 +124,18 @@ impl Leader {
     }
 
     /// Answers a guard that requests leases.
-    #[deprecated = "answer_lease=>handle_lease_request"]
-    pub async fn answer_lease(&self, from: NodeId, request: LeaseRequest) -> Result<LeaseGrant, LeaderError> {
+    pub async fn handle_lease_request(
+        &self,
+        from: NodeId,
+        request: LeaseRequest,
+    ) -> Result<LeaseGrant, LeaderError> {
         if request.node != from {
             return Err(LeaderError::ForeignLease { from, named: request.node });
         }
         self.grant(request).await
     }
 
-    #[deprecated = "answer_report=>handle_report"]
-    pub fn answer_report(&self, from: NodeId, report: Report) -> Result<Acknowledged, LeaderError> {
+    pub fn handle_report(&self, from: NodeId, report: Report) -> Result<Acknowledged, LeaderError> {
         if report.node != from {
             return Err(LeaderError::ForeignReport { from, named: report.node });
         }
@@ -142,8 +143,7 @@ impl Leader {
         Ok(Acknowledged)
     }
 
-    #[deprecated = "answer_removal=>handle_removal"]
-    pub async fn answer_removal(
+    pub async fn handle_removal(
         &self,
         RemoveMember(member): RemoveMember,
     ) -> Result<Acknowledged, CommandError> {

@@ -9,8 +9,7 @@ use thermidor_planner::voters;
 
 impl Leader {
     /// Records whether this member is switching versions. The tie-breaker stays disarmed meanwhile.
-    #[deprecated = "note_upgrade=>set_upgrading"]
-    pub fn note_upgrade(&self, is_upgrading: bool) {
+    pub fn set_upgrading(&self, is_upgrading: bool) {
         self.is_upgrading.store(is_upgrading, Ordering::Relaxed);
     }
 

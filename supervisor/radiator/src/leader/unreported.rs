@@ -27,7 +27,7 @@ impl Unreported {
         let requests = self.0.entry(node).or_insert(GuardRequests { last_ns: now_ns, lasted_ns: 0 });
         requests.lasted_ns += now_ns.saturating_sub(requests.last_ns).min(timing.lease_ms * NS_PER_MS);
         requests.last_ns = requests.last_ns.max(now_ns);
-        requests.lasted_ns <= timing.daemon_absent_max_ms * NS_PER_MS
+        requests.lasted_ns <= timing.daemon_absent_timeout_ms * NS_PER_MS
     }
 }
 
@@ -39,12 +39,12 @@ mod tests {
     fn a_daemon_is_absent_once_its_guard_has_asked_for_long_without_a_report() {
         let mut unreported = Unreported::default();
         let timing = Timing::default();
-        let after_a_cut_ms = 10 * timing.daemon_absent_max_ms;
+        let after_a_cut_ms = 10 * timing.daemon_absent_timeout_ms;
         assert!(unreported.record_request(1, 0, &timing));
 
         let mut times_ms = (after_a_cut_ms..).step_by(100);
         let refused_ms = times_ms.find(|ms| !unreported.record_request(1, ms * NS_PER_MS, &timing)).unwrap();
-        assert_eq!(refused_ms - after_a_cut_ms, timing.daemon_absent_max_ms - timing.lease_ms + 100);
+        assert_eq!(refused_ms - after_a_cut_ms, timing.daemon_absent_timeout_ms - timing.lease_ms + 100);
         assert!(unreported.record_request(2, refused_ms * NS_PER_MS, &timing));
 
         unreported.record_report(1);

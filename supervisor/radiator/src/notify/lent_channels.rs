@@ -41,8 +41,7 @@ fn has_all_urls(values: &SealedValues, state: &State) -> bool {
     stored_urls(state).into_iter().all(|url| values.open_value(url).is_ok())
 }
 
-#[deprecated = "answer=>handle"]
-pub fn answer(declaration: &SealedDeclaration) -> SealedValues {
+pub fn handle(declaration: &SealedDeclaration) -> SealedValues {
     let state = declaration.node().state().borrow();
     declaration.channel_values(&state).only(&stored_urls(&state))
 }

@@ -184,7 +184,7 @@ impl Worker for Notifier {
             self.backlogs.0.retain(|_, backlog| !backlog.pending.is_empty());
         }
 
-        self.shared.lock().set_troubles(ProblemCode::NotifyFails, self.backlogs.problems());
+        self.shared.lock().set_problem_texts(ProblemCode::NotifyFails, self.backlogs.problems());
         Ok(())
     }
 }
@@ -209,7 +209,7 @@ pub async fn speaks_for_home(node: &Node, leader: &Leader) -> bool {
     match leadership.leader.filter(is_witness) {
         Some(witness) => {
             let speaker =
-                leader.ask_view().await.map(|view| view.reports.into_keys().next().unwrap_or(witness));
+                leader.query_view().await.map(|view| view.reports.into_keys().next().unwrap_or(witness));
             speaker == Some(node.id())
         }
         None => leadership.is_me,
@@ -240,8 +240,7 @@ pub async fn notify_directly(
 }
 
 /// Sends the heartbeat. Does nothing without `notify.heartbeat`.
-#[deprecated = "beat=>send_heartbeat"]
-pub async fn beat(sealed: &SealedDeclaration, state: &State) -> anyhow::Result<()> {
+pub async fn send_heartbeat(sealed: &SealedDeclaration, state: &State) -> anyhow::Result<()> {
     match declared(state).and_then(|spec| spec.heartbeat.as_ref()) {
         Some(url) => endpoint(sealed, state, url).await?.heartbeat().await,
         None => Ok(()),
@@ -359,7 +358,7 @@ async fn send(
         (Channel::Webhook, NotifySpec { webhook: Some(url), .. }) => {
             endpoint(sealed, state, url).await?.webhook(&home, digest).await?
         }
-        (Channel::Heartbeat, _) => return beat(sealed, state).await,
+        (Channel::Heartbeat, _) => return send_heartbeat(sealed, state).await,
         _ => bail!("`notify:` has no {channel}"),
     }
 

@@ -40,7 +40,7 @@ impl Worker for NetworkLossRecorder {
         let here = self.node.state().borrow().name_of(self.node.id());
         let mut events = Vec::new();
         for (service, seen) in self.shared.lock().containers() {
-            let found = &seen.found;
+            let found = &seen.status;
             let was_cut_off = self.was_cut_off.insert(service.clone(), found.is_cut_off).unwrap_or_default();
             if found.is_cut_off && !was_cut_off {
                 events.push(RadiatorEvent::NetworkHolderStopped {

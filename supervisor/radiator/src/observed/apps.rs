@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::durable_file::{read_if_there, write_volatile};
-use thermidor_model::app_start::{AppDecision, AppRun, PartState, SeenPart, decide_parts};
+use thermidor_model::app_start::{AppDecision, AppRun, ObservedPart, PartState, decide_parts};
 use thermidor_model::reconcile::PartsDue;
 use thermidor_model::spec::{PartName, ServiceSpec};
 use thermidor_model::telemetry::Instance;
@@ -69,28 +69,24 @@ impl AppRuns {
     }
 
     /// Changes an app's run, if it has one. The decision follows with [`Observed::follow_apps`].
-    #[deprecated = "note=>update"]
-    pub fn note(&mut self, app: &ServiceName, change: impl FnOnce(&mut AppRun)) {
+    pub fn update(&mut self, app: &ServiceName, change: impl FnOnce(&mut AppRun)) {
         if let Some(run) = self.runs.get_mut(app) {
             change(run);
             self.save();
         }
     }
 
-    #[deprecated = "note_gap=>record_gap"]
-    pub(super) fn note_gap(&mut self) {
+    pub(super) fn record_gap(&mut self) {
         self.has_gap = true;
     }
 
     /// Records how long the engine took for the list that is about to be stored.
-    #[deprecated = "note_list_time=>record_list_time"]
-    pub fn note_list_time(&mut self, took: Duration) {
+    pub fn record_list_time(&mut self, took: Duration) {
         self.has_gap |= took >= RESTART_MIN;
     }
 
     /// Records that the stream of the engine's events was opened after a list, or has ended.
-    #[deprecated = "note_event_stream=>record_event_stream"]
-    pub fn note_event_stream(&mut self, is_open: bool) {
+    pub fn record_event_stream(&mut self, is_open: bool) {
         self.follows_events = is_open;
         self.is_same_engine &= is_open;
     }
@@ -98,7 +94,7 @@ impl AppRuns {
     /// Whether these parts may not have ended by themselves. An engine that is only slow stops none, but the guard may
     /// have killed them meanwhile. The stream may also end a moment after the engine has stopped them, and an app with
     /// clients must not stay down then.
-    fn may_be_interrupted(&self, declared: &ServiceSpec, seen: &BTreeMap<PartName, SeenPart>) -> bool {
+    fn may_be_interrupted(&self, declared: &ServiceSpec, seen: &BTreeMap<PartName, ObservedPart>) -> bool {
         let has_clients = !declared.ports.is_empty() || !declared.web.is_empty();
         self.has_gap
             && (has_clients
@@ -139,8 +135,7 @@ impl AppRuns {
     }
 
     /// Returns the time until the first backoff of a part ends.
-    #[deprecated = "next_pause_ms=>next_retry_ms"]
-    pub(super) fn next_pause_ms(&self) -> Option<u64> {
+    pub(super) fn next_retry_ms(&self) -> Option<u64> {
         let next_ms = self.decisions.values().filter_map(|decided| decided.next_ms).min()?;
         Some(next_ms.saturating_sub(uptime_ms()))
     }
@@ -170,8 +165,8 @@ impl AppRuns {
     }
 }
 
-pub(super) fn seen_part(found: &ContainerStatus) -> SeenPart {
-    SeenPart {
+pub(super) fn seen_part(found: &ContainerStatus) -> ObservedPart {
+    ObservedPart {
         started_at: found.started_at.clone(),
         running: found.running,
         exit_code: found.exit_code,
@@ -181,7 +176,7 @@ pub(super) fn seen_part(found: &ContainerStatus) -> SeenPart {
 }
 
 /// Converts the status of an app's parts into the form that its run takes.
-pub fn seen_parts(app: Option<&ContainerStatus>) -> BTreeMap<PartName, SeenPart> {
+pub fn seen_parts(app: Option<&ContainerStatus>) -> BTreeMap<PartName, ObservedPart> {
     app.into_iter().flat_map(|app| &app.parts).map(|(name, found)| (name.clone(), seen_part(found))).collect()
 }
 
@@ -191,9 +186,8 @@ impl Observed {
     }
 
     /// Records something in an app's run, if it has one. The decision follows with [`Self::follow_apps`].
-    #[deprecated = "note_in_app_run=>update_app_run"]
-    pub fn note_in_app_run(&mut self, app: &ServiceName, change: impl FnOnce(&mut AppRun)) {
-        self.apps.note(app, change);
+    pub fn update_app_run(&mut self, app: &ServiceName, change: impl FnOnce(&mut AppRun)) {
+        self.apps.update(app, change);
     }
 
     /// Brings the runs up to date with the containers, and decides for each. Returns whether a part's state is new.
@@ -209,12 +203,12 @@ impl Observed {
             let mut run = self.apps.runs.remove(name).filter(|run| run.epoch() == service.epoch);
             if engine_answers {
                 let container = self.containers.get(name);
-                let seen = seen_parts(container.map(|container| &container.found));
+                let seen = seen_parts(container.map(|container| &container.status));
 
                 // Other containers and other files need their jobs again, also those that have failed.
-                let begins_again = !container.is_some_and(|container| container.found.running)
+                let begins_again = !container.is_some_and(|container| container.status.running)
                     && (run.as_ref().is_some_and(AppRun::is_stopping)
-                        || !container.is_some_and(|container| container.current)
+                        || !container.is_some_and(|container| container.is_current)
                         || state.blocked_by_restore(name).or(state.blocked_by_update(name)).is_some());
                 let mut next = match run {
                     Some(run) if !begins_again => run,
@@ -225,7 +219,7 @@ impl Observed {
                 let may_be_the_engine = is_after_gap && !seen.values().any(|part| part.running);
                 for part in next.observe(app, &seen, is_after_gap, now_ms) {
                     if let Some(ended) = seen.get(&part) {
-                        self.crashes.note_end(name, Some(part), service.epoch, ended, may_be_the_engine);
+                        self.crashes.record_end(name, Some(part), service.epoch, ended, may_be_the_engine);
                     }
                 }
 
@@ -234,7 +228,7 @@ impl Observed {
                     .parts_to_replace
                     .iter()
                     .flatten()
-                    .for_each(|part| next.note_replacement(part));
+                    .for_each(|part| next.record_replacement(part));
                 run = Some(next);
             }
 
@@ -276,8 +270,8 @@ impl Observed {
 
     /// Where the ingress reaches a part of an app that runs here; IPv4 first.
     pub fn part_addresses(&self, app: &ServiceName, part: &str) -> Vec<IpAddr> {
-        let whole = self.containers.get(app).filter(|seen| seen.found.running);
-        let part = whole.and_then(|seen| seen.found.parts.get(part)).filter(|part| part.running);
+        let whole = self.containers.get(app).filter(|seen| seen.status.running);
+        let part = whole.and_then(|seen| seen.status.parts.get(part)).filter(|part| part.running);
         part.map(|part| part.addresses.clone()).unwrap_or_default()
     }
 }
@@ -303,11 +297,11 @@ mod tests {
     /// Lists the app with a job that has completed, unless nothing has started yet.
     fn list(observed: &mut Observed, started_at: Option<&str>, web_runs: bool) -> Option<PartsDue> {
         let container = |running| seen(running, started_at).into_values().next().unwrap();
-        let part = |running| ContainerStatus { exit_code: Some(0), ..container(running).found };
+        let part = |running| ContainerStatus { exit_code: Some(0), ..container(running).status };
         let mut whole = container(web_runs);
-        whole.found.service = mail();
-        whole.found.epoch = 1;
-        whole.found.parts = [("job".to_owned(), part(false)), ("web".to_owned(), part(web_runs))].into();
+        whole.status.service = mail();
+        whole.status.epoch = 1;
+        whole.status.parts = [("job".to_owned(), part(false)), ("web".to_owned(), part(web_runs))].into();
         observed.update_containers([(mail(), whole)].into(), Instant::now());
         observed.follow_apps(&home(), 1, 0);
         observed.actual(BTreeMap::new(), Instant::now()).apps.get(&mail()).copied()
@@ -326,7 +320,7 @@ mod tests {
         let instance = second.instance(&mail(), Instant::now()).unwrap();
         assert_eq!((instance.healthy, instance.parts["job"].state), (Some(true), PartState::Completed));
 
-        second.apps.note(&mail(), AppRun::note_stop);
+        second.apps.update(&mail(), AppRun::record_stop);
         let mut third = daemon();
         assert_eq!(list(&mut third, Some("08:00"), true), Some(PartsDue::StopAll));
         assert_eq!(list(&mut third, Some("08:00"), false), Some(PartsDue::Start));
@@ -340,7 +334,7 @@ mod tests {
             let mut observed = Observed::default();
             list(&mut observed, None, false);
             assert_eq!(list(&mut observed, Some("08:00"), true), Some(PartsDue::Nothing));
-            observed.apps.note_list_time(took);
+            observed.apps.record_list_time(took);
             assert_eq!(list(&mut observed, Some("08:00"), false), Some(expected));
         }
     }
@@ -349,14 +343,14 @@ mod tests {
     fn a_slow_list_repeats_no_job_unless_the_event_stream_broke() {
         for (stays_open, expected) in [(true, PartsDue::Nothing), (false, PartsDue::Start)] {
             let mut observed = Observed::default();
-            observed.apps.note_event_stream(true);
+            observed.apps.record_event_stream(true);
             list(&mut observed, None, false);
             list(&mut observed, Some("08:00"), true);
-            observed.note_engine_failure("Docker did not answer".into(), Instant::now(), |_| false);
-            observed.apps.note_event_stream(stays_open);
-            observed.apps.note_event_stream(true);
+            observed.record_engine_failure("Docker did not answer".into(), Instant::now(), |_| false);
+            observed.apps.record_event_stream(stays_open);
+            observed.apps.record_event_stream(true);
             observed.follow_apps(&home(), 1, 0);
-            observed.apps.note_list_time(RESTART_MIN);
+            observed.apps.record_list_time(RESTART_MIN);
             assert_eq!(list(&mut observed, Some("08:00"), false), Some(expected));
         }
     }
@@ -365,14 +359,14 @@ mod tests {
     fn a_part_that_fails_is_a_crash_unless_the_home_was_stopping_it() {
         type Change = fn(&mut AppRun);
         let changes: [(Change, bool); 3] =
-            [(|_| {}, true), (AppRun::note_stop, false), (|run| run.note_part_stop("web"), false)];
+            [(|_| {}, true), (AppRun::record_stop, false), (|run| run.record_part_stop("web"), false)];
         for (change, is_crash) in changes {
             let mut observed = Observed::default();
             let mut crashes = observed.crashes.listen();
             list(&mut observed, None, false);
             list(&mut observed, Some("08:00"), true);
-            observed.apps.note(&mail(), change);
-            let web = observed.containers.get_mut(&mail()).unwrap().found.parts.get_mut("web").unwrap();
+            observed.apps.update(&mail(), change);
+            let web = observed.containers.get_mut(&mail()).unwrap().status.parts.get_mut("web").unwrap();
             web.running = false;
             web.exit_code = Some(3);
             observed.follow_apps(&home(), 1, 0);

@@ -10,12 +10,12 @@ impl Observed {
     /// Whether a service has run as declared, and has exited with code 0 by itself, on volumes that are still attached.
     pub fn has_completed(&self, state: &State, service: &ServiceName, epoch: u64) -> bool {
         let Some(seen) = self.containers.get(service) else { return false };
-        let is_as_declared = self.engine_error.is_none() && seen.current && !seen.awaits_image;
-        let has_succeeded = self.services.of(service).ended_by_itself && seen.found.exit_code == Some(0);
+        let is_as_declared = self.engine_error.is_none() && seen.is_current && !seen.awaits_image;
+        let has_succeeded = self.services.of(service).ended_by_itself && seen.status.exit_code == Some(0);
         let is_attached = state
             .volumes_of(service)
             .all(|(name, volume)| self.devices.get(name) == Some(&Device::Attached(volume.epoch)));
-        is_as_declared && has_succeeded && seen.found.epoch == epoch && is_attached
+        is_as_declared && has_succeeded && seen.status.epoch == epoch && is_attached
     }
 
     /// The active reports a completed job as if it had ended there, in the present epoch.
@@ -52,8 +52,8 @@ mod tests {
     use thermidor_model::testing::{box_volume, complete, home_with_job, mail};
     use thermidor_services::docker::ContainerStatus;
 
-    fn listed(found: ContainerStatus) -> BTreeMap<ServiceName, ObservedContainer> {
-        [(mail(), ObservedContainer { found, current: true, awaits_image: false })].into()
+    fn listed(status: ContainerStatus) -> BTreeMap<ServiceName, ObservedContainer> {
+        [(mail(), ObservedContainer { status, is_current: true, awaits_image: false })].into()
     }
 
     fn created() -> ContainerStatus {
@@ -89,7 +89,7 @@ mod tests {
             (
                 "it is outdated",
                 0,
-                |observed| observed.containers.get_mut(&mail()).unwrap().current = false,
+                |observed| observed.containers.get_mut(&mail()).unwrap().is_current = false,
                 false,
             ),
             ("its volume is lost", 0, |observed| observed.devices.clear(), false),

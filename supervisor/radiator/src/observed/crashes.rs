@@ -1,7 +1,7 @@
 //! Passes on the crashes that the lists of containers show.
 
 use thermidor_model::ServiceName;
-use thermidor_model::app_start::SeenPart;
+use thermidor_model::app_start::ObservedPart;
 use thermidor_model::spec::PartName;
 use tokio::sync::mpsc;
 
@@ -35,13 +35,12 @@ impl CrashFeed {
 
     /// Passes on the unrequested end of a container if it is a crash. `is_after_gap` means that the engine was away,
     /// and may have ended the container.
-    #[deprecated = "note_end=>record_end"]
-    pub(super) fn note_end(
+    pub(super) fn record_end(
         &self,
         service: &ServiceName,
         part: Option<PartName>,
         epoch: u64,
-        ended: &SeenPart,
+        ended: &ObservedPart,
         is_after_gap: bool,
     ) {
         let Some(exit_code) = ended.exit_code.filter(|code| is_crash(*code, ended.oom, is_after_gap)) else {

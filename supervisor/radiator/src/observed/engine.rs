@@ -68,15 +68,14 @@ impl Observed {
         let has_other_parts = self.services.replace(|it| &mut it.parts_to_replace, findings.parts_to_replace);
 
         let has_changed = has_other_parts || !are_alike(&self.containers, &seen) || self.is_engine_down();
-        self.apps.note_list_time(requested_at.elapsed());
+        self.apps.record_list_time(requested_at.elapsed());
         self.update_containers(seen, Instant::now());
         has_changed
     }
 
     /// Records that the stream of the engine's events was opened after a list, or has ended.
-    #[deprecated = "note_event_stream=>record_event_stream"]
-    pub fn note_event_stream(&mut self, is_open: bool) {
-        self.apps.note_event_stream(is_open);
+    pub fn record_event_stream(&mut self, is_open: bool) {
+        self.apps.record_event_stream(is_open);
     }
 
     /// A hash of the contents of the image with this id.
@@ -114,12 +113,12 @@ fn are_alike(
     after: &BTreeMap<ServiceName, ObservedContainer>,
 ) -> bool {
     let is_alike = |(a, b): (&ObservedContainer, &ObservedContainer)| {
-        a.found.running == b.found.running
-            && a.found.epoch == b.found.epoch
-            && a.current == b.current
+        a.status.running == b.status.running
+            && a.status.epoch == b.status.epoch
+            && a.is_current == b.is_current
             && a.awaits_image == b.awaits_image
-            && a.found.address == b.found.address
-            && a.found.parts == b.found.parts
+            && a.status.address == b.status.address
+            && a.status.parts == b.status.parts
     };
     before.keys().eq(after.keys()) && before.values().zip(after.values()).all(is_alike)
 }

@@ -18,8 +18,7 @@ impl Observed {
     }
 
     /// Records that the guard does not answer. Returns whether that is new.
-    #[deprecated = "note_missing_guard=>record_missing_guard"]
-    pub fn note_missing_guard(&mut self, error: String) -> bool {
+    pub fn record_missing_guard(&mut self, error: String) -> bool {
         self.guard_problem = Some(error);
         let is_new = self.missing_guard.is_none();
         if is_new {
@@ -30,8 +29,7 @@ impl Observed {
 
     /// Nothing of a service runs here any more, and the guard is not there to give its lease back. Returns whether that
     /// is new.
-    #[deprecated = "note_end_unguarded=>record_unguarded_end"]
-    pub fn note_end_unguarded(&mut self, service: &ServiceName, epoch: u64) -> bool {
+    pub fn record_unguarded_end(&mut self, service: &ServiceName, epoch: u64) -> bool {
         let Some(missing) = &mut self.missing_guard else { return false };
         missing.ended.insert(service.clone(), epoch) != Some(epoch)
     }
@@ -40,15 +38,15 @@ impl Observed {
 impl SharedObserved {
     /// Stores what the guard has fenced, and its problems.
     pub fn record_guard_status(&self, status: StatusReply) {
-        let ended = status.leases.iter().filter(|lease| lease.left_ms == 0);
+        let ended = status.leases.iter().filter(|lease| lease.remaining_ms == 0);
         let fenced: BTreeMap<ServiceName, u64> =
             ended.filter_map(|lease| Some((lease.name.parse().ok()?, lease.epoch))).collect();
 
         let mut observed = self.lock();
         let has_fenced_changed = observed.services.replace(|it| &mut it.fenced, fenced);
         observed.guard_problem =
-            status.troubles.iter().find(|it| status.address_trouble.as_ref() != Some(it)).cloned();
-        observed.address_error = status.address_trouble;
+            status.problems.iter().find(|it| status.address_problem.as_ref() != Some(it)).cloned();
+        observed.address_error = status.address_problem;
         let is_back = observed.missing_guard.take().is_some();
         drop(observed);
 

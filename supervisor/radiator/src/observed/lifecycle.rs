@@ -5,7 +5,7 @@ use super::{Observed, ObservedContainer};
 use std::collections::BTreeMap;
 use std::time::Instant;
 use thermidor_model::ServiceName;
-use thermidor_model::telemetry::ENGINE_AWAY_MAX_MS;
+use thermidor_model::telemetry::ENGINE_AWAY_TIMEOUT_MS;
 use thermidor_services::docker;
 
 /// How long after the daemon's start the engine may still be starting itself.
@@ -28,24 +28,24 @@ impl Observed {
     /// Records a crash for each container that has ended since the last list without being stopped.
     fn record_container_ends(&mut self, seen: &BTreeMap<ServiceName, ObservedContainer>, now: Instant) {
         // The ends of parts are counted in their app's run.
-        for (service, before) in self.containers.iter().filter(|(_, before)| before.found.parts.is_empty()) {
+        for (service, before) in self.containers.iter().filter(|(_, before)| before.status.parts.is_empty()) {
             let record = self.services.edit(service);
-            let after = seen.get(service).map(|a| &a.found);
-            if after.is_none_or(|a| a.running || a.epoch != before.found.epoch) {
+            let after = seen.get(service).map(|a| &a.status);
+            if after.is_none_or(|a| a.running || a.epoch != before.status.epoch) {
                 record.ended_by_itself = false;
             }
 
-            if has_ended(&before.found, after) && !record.is_stopping {
+            if has_ended(&before.status, after) && !record.is_stopping {
                 // An engine that was away may have ended it, in stopping or in starting.
                 if after.is_some() && self.engine_away_since.is_none() {
                     record.ended_by_itself = true;
                 }
                 let detail = after.map_or("its container was removed".into(), describe_exit);
-                let epoch = after.map_or(before.found.epoch, |a| a.epoch);
-                record.note_crash(epoch, detail, now);
+                let epoch = after.map_or(before.status.epoch, |a| a.epoch);
+                record.record_crash(epoch, detail, now);
                 if let Some(after) = after {
                     let is_after_gap = self.engine_away_since.is_some() || self.apps.has_gap;
-                    self.crashes.note_end(service, None, epoch, &seen_part(after), is_after_gap);
+                    self.crashes.record_end(service, None, epoch, &seen_part(after), is_after_gap);
                 }
             }
         }
@@ -56,18 +56,18 @@ impl Observed {
         for (service, record) in self.services.iter_mut() {
             let both = self.containers.get(service).zip(seen.get(service));
             let runs_on = both.is_some_and(|(before, after)| {
-                after.found.running && before.found.epoch == after.found.epoch
+                after.status.running && before.status.epoch == after.status.epoch
             });
             if !runs_on {
                 record.needs_restart = false;
                 record.silence = None;
             }
 
-            let run = |it: &ObservedContainer| (it.found.running, it.found.started_at.clone());
+            let run = |it: &ObservedContainer| (it.status.running, it.status.started_at.clone());
             if both.is_none_or(|(before, after)| run(before) != run(after)) {
                 record.changed_at = None;
             }
-            record.start.note_list();
+            record.start.record_list();
         }
 
         for service in seen.keys() {
@@ -77,8 +77,7 @@ impl Observed {
 
     /// Records that the engine does not answer. `is_alive` returns whether a container's first process still runs.
     /// Returns whether anything has changed.
-    #[deprecated = "note_engine_failure=>record_engine_failure"]
-    pub fn note_engine_failure(
+    pub fn record_engine_failure(
         &mut self,
         error: String,
         now: Instant,
@@ -87,13 +86,13 @@ impl Observed {
         self.engine_away_since.get_or_insert(now);
         self.is_engine_starting =
             !self.has_engine_answered && self.engine_away_ms(now) < ENGINE_START_TIMEOUT_MS;
-        self.apps.note_gap();
+        self.apps.record_gap();
 
-        if self.engine_away_ms(now) >= ENGINE_AWAY_MAX_MS {
+        if self.engine_away_ms(now) >= ENGINE_AWAY_TIMEOUT_MS {
             // A start that the engine has not begun by now is no reason to wait for it.
             for (name, record) in self.services.iter_mut() {
                 if record.start.may_run_unlisted()
-                    && self.containers.get(name).is_some_and(|c| !is_alive(&c.found))
+                    && self.containers.get(name).is_some_and(|c| !is_alive(&c.status))
                 {
                     record.start.stop_waiting();
                 }
@@ -101,10 +100,14 @@ impl Observed {
         }
 
         let mut has_changed = self.engine_error.replace(error).is_none();
-        for container in self.containers.values_mut().filter(|c| c.found.running) {
-            container.found.running = is_alive(&container.found);
-            has_changed |= !container.found.running;
-            container.found.parts.values_mut().for_each(|part| part.running = part.running && is_alive(part));
+        for container in self.containers.values_mut().filter(|c| c.status.running) {
+            container.status.running = is_alive(&container.status);
+            has_changed |= !container.status.running;
+            container
+                .status
+                .parts
+                .values_mut()
+                .for_each(|part| part.running = part.running && is_alive(part));
         }
         has_changed
     }
@@ -114,16 +117,15 @@ impl Observed {
     ///
     /// A list of all containers takes until every other start has ended too, because the engine describes no container
     /// while it starts it.
-    #[deprecated = "note_running=>record_running"]
-    pub fn note_running(&mut self, started: &docker::ContainerStatus, now: Instant) -> bool {
+    pub fn record_running(&mut self, started: &docker::ContainerStatus, now: Instant) -> bool {
         let service = &started.service;
         let Some(known) = self.containers.get_mut(service) else { return false };
-        let has_ended_since = known.found.started_at == started.started_at && !known.found.running;
-        if !started.running || has_ended_since || known.found.id != started.id {
+        let has_ended_since = known.status.started_at == started.started_at && !known.status.running;
+        if !started.running || has_ended_since || known.status.id != started.id {
             return false;
         }
 
-        known.found = started.clone();
+        known.status = started.clone();
         let record = self.services.edit(service);
         record.ended_by_itself = false;
         record.seen_started = Some(now);
@@ -151,16 +153,15 @@ impl Observed {
     /// Records that a container was ended without the engine, which may not report that for a long time.
     pub fn set_ended(&mut self, service: &ServiceName) {
         if let Some(container) = self.containers.get_mut(service) {
-            container.found.running = false;
+            container.status.running = false;
         }
     }
 
     /// Records that the container's control group is empty, so that a move need not wait for the engine to clean up.
-    #[deprecated = "note_early_end=>record_early_end"]
-    pub fn note_early_end(&mut self, service: &ServiceName) {
+    pub fn record_early_end(&mut self, service: &ServiceName) {
         self.set_ended(service);
         if let Some(known) = self.containers.get(service) {
-            self.services.edit(service).early_end = Some(known.found.started_at.clone());
+            self.services.edit(service).early_end = Some(known.status.started_at.clone());
         }
     }
 
@@ -168,9 +169,11 @@ impl Observed {
     pub fn keep_early_ends(&mut self, listed: &mut BTreeMap<ServiceName, ObservedContainer>) {
         for (service, record) in self.services.iter_mut() {
             let Some(started_at) = &record.early_end else { continue };
-            match listed.get_mut(service).filter(|it| it.found.running && it.found.started_at == *started_at)
+            match listed
+                .get_mut(service)
+                .filter(|it| it.status.running && it.status.started_at == *started_at)
             {
-                Some(same_run) => same_run.found.running = false,
+                Some(same_run) => same_run.status.running = false,
                 None => record.early_end = None,
             }
         }
@@ -205,11 +208,11 @@ mod tests {
     fn a_late_list_does_not_revive_a_container_but_a_new_start_does() {
         let mut found = Observed::default();
         found.update_containers(seen(true, Some("08:00")), Instant::now());
-        found.note_early_end(&service());
+        found.record_early_end(&service());
         for (started_at, is_running) in [("08:00", false), ("08:00", false), ("09:00", true)] {
             let mut listed = seen(true, Some(started_at));
             found.keep_early_ends(&mut listed);
-            assert_eq!(listed[&service()].found.running, is_running, "{started_at}");
+            assert_eq!(listed[&service()].status.running, is_running, "{started_at}");
         }
     }
 }

@@ -34,8 +34,7 @@ impl ServiceRecord {
 
 impl Observed {
     /// Records the lease page's entries. Returns the services whose pause has ended with a renewal, with its length.
-    #[deprecated = "note_leases=>record_leases"]
-    pub fn note_leases(
+    pub fn record_leases(
         &mut self,
         page: &BTreeMap<String, PageLease>,
         now_ns: u64,
@@ -84,7 +83,7 @@ impl Observed {
     pub(super) fn excuse_paused(&self, listed: &mut BTreeMap<ServiceName, ObservedContainer>, now: Instant) {
         for (service, seen) in listed {
             if self.services.of(service).doubts_engine_health(now) {
-                keep_health(&mut seen.found, self.containers.get(service).map(|known| &known.found));
+                keep_health(&mut seen.status, self.containers.get(service).map(|known| &known.status));
             }
         }
     }
@@ -117,18 +116,19 @@ mod tests {
             let mut observed = Observed::default();
             let now = Instant::now();
             assert!(
-                observed.note_leases(&page(4, 10), 9 * SECOND_NS, now).is_empty()
+                observed.record_leases(&page(4, 10), 9 * SECOND_NS, now).is_empty()
                     && !observed.has_paused_lease()
             );
-            assert!(observed.note_leases(&page(4, 10), 11 * SECOND_NS, now).is_empty());
+            assert!(observed.record_leases(&page(4, 10), 11 * SECOND_NS, now).is_empty());
             assert_eq!(observed.actual(BTreeMap::new(), now).paused, [(service(), 4)].into());
             assert!(observed.services.of(&service()).is_paused());
             assert_eq!(observed.services.of(&service()).paused_time(30 * SECOND_NS), Duration::from_secs(20));
 
-            let resumed = observed.note_leases(&after, 50 * SECOND_NS, now);
+            let resumed = observed.record_leases(&after, 50 * SECOND_NS, now);
             assert_eq!(resumed.get(&service()).copied(), is_resumed.then_some(Duration::from_secs(40)));
             assert!(
-                observed.note_leases(&after, 50 * SECOND_NS, now).is_empty() && !observed.has_paused_lease()
+                observed.record_leases(&after, 50 * SECOND_NS, now).is_empty()
+                    && !observed.has_paused_lease()
             );
             assert_eq!(observed.services.of(&service()).paused_time(90 * SECOND_NS), Duration::from_secs(40));
         }
@@ -140,20 +140,20 @@ mod tests {
         let began = Instant::now();
         let list = |observed: &mut Observed, healthy, at| {
             let mut listed = seen(true, Some("08:00"));
-            let app = &mut listed.get_mut(&service()).unwrap().found;
+            let app = &mut listed.get_mut(&service()).unwrap().status;
             app.healthy = Some(healthy);
             app.parts = [("web".to_owned(), app.clone())].into();
             observed.update_containers(listed, at);
-            let app = &observed.containers[&service()].found;
+            let app = &observed.containers[&service()].status;
             [app.healthy, app.parts["web"].healthy]
         };
         list(&mut observed, true, began);
 
-        observed.note_leases(&page(4, 10), 11 * SECOND_NS, began);
+        observed.record_leases(&page(4, 10), 11 * SECOND_NS, began);
         assert_eq!(list(&mut observed, false, began), [Some(true); 2]);
 
         let resumed = began + Duration::from_secs(180);
-        observed.note_leases(&page(4, 191), 190 * SECOND_NS, resumed);
+        observed.record_leases(&page(4, 191), 190 * SECOND_NS, resumed);
         assert_eq!(list(&mut observed, false, resumed), [Some(true); 2]);
         assert_eq!(observed.instance(&service(), resumed).unwrap().serving.unchanged_ms, 0);
         assert_eq!(list(&mut observed, false, resumed + HEALTH_GRACE_PERIOD), [Some(false); 2]);

@@ -4,29 +4,28 @@ use super::{Observed, SharedObserved};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::ServiceName;
 use thermidor_model::failure::Failure;
-use thermidor_model::folder_observation::FolderLook;
+use thermidor_model::folder_observation::FolderObservation;
 use thermidor_model::telemetry::Readiness;
 use tracing::debug;
 
 /// What is in the folders of each app, by path. A folder that is missing or can't be read has `None`.
-type HostFolders = BTreeMap<ServiceName, BTreeMap<String, Option<FolderLook>>>;
+type HostFolders = BTreeMap<ServiceName, BTreeMap<String, Option<FolderObservation>>>;
 
 impl Observed {
     /// Stores whether a service could start here. Returns whether that is new.
-    #[deprecated = "note_readiness=>update_readiness"]
-    pub fn note_readiness(&mut self, service: &ServiceName, readiness: &Readiness) -> bool {
+    pub fn update_readiness(&mut self, service: &ServiceName, readiness: &Readiness) -> bool {
         let previous = self.services.edit(service).readiness.replace(readiness.clone());
         previous.as_ref() != Some(readiness)
     }
 
     /// Records that an attempt to prepare a service with this image begins. Returns its readiness meanwhile.
     pub fn begin_preparation(&mut self, service: &ServiceName, image: &str) -> Readiness {
-        self.services.edit(service).readiness_during_try(image)
+        self.services.edit(service).readiness_during_attempt(image)
     }
 
     /// Records how an attempt to prepare a service with this image has ended.
     pub fn end_preparation(&mut self, service: &ServiceName, image: &str, outcome: &Readiness) {
-        self.services.edit(service).note_try(image, outcome);
+        self.services.edit(service).record_attempt(image, outcome);
     }
 
     /// The services whose preparation has failed, and is being tried again with the same image.
@@ -48,7 +47,7 @@ impl Observed {
 impl SharedObserved {
     /// Stores whether a service could start here. A change is reported at once.
     pub fn record_readiness(&self, service: &ServiceName, ready: Readiness) {
-        if self.lock().note_readiness(service, &ready) {
+        if self.lock().update_readiness(service, &ready) {
             debug!(%service, ?ready, "readiness");
             self.request_report();
         }

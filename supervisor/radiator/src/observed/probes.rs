@@ -8,7 +8,7 @@ use std::time::Instant;
 use thermidor_model::telemetry::{CrawlerReport, ProbeReport};
 use thermidor_model::{Problem, ProblemCode, ServiceName};
 use thermidor_services::docker::ContainerStatus;
-use thermidor_services::probe::Probed;
+use thermidor_services::probe::ProbeOutcome;
 use tracing::{debug, info};
 
 impl Observed {
@@ -49,7 +49,7 @@ impl Observed {
 
 impl SharedObserved {
     /// Stores and logs the result of a probe of this instance. A change of its health is reported at once.
-    pub fn record_probe(&self, service: &ServiceName, instance: &ContainerStatus, probed: Probed) {
+    pub fn record_probe(&self, service: &ServiceName, instance: &ContainerStatus, probed: ProbeOutcome) {
         let mut observed = self.lock();
         if observed.services.of(service).is_paused() {
             return;

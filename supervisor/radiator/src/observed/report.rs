@@ -1,7 +1,7 @@
 //! What this radiator reports to the leader about its services and its problems.
 
 use super::Observed;
-use super::service::STEADY;
+use super::service::STEADY_RUN_TIME;
 use crate::health::probe_health::Health;
 use crate::health::silence::NoAnswer;
 use std::collections::BTreeMap;
@@ -19,12 +19,12 @@ impl Observed {
 
         instance.serving = Serving {
             revision: Some(record.matched_revision.unwrap_or(0)),
-            awaits_answer: record.probe.as_ref().is_some_and(Health::is_awaited),
+            awaits_response: record.probe.as_ref().is_some_and(Health::is_awaited),
             held_for_backup: record.backup_hold.is_some(),
             has_succeeded: self
                 .containers
                 .get(service)
-                .is_some_and(|seen| !seen.found.running && seen.found.exit_code == Some(0)),
+                .is_some_and(|seen| !seen.status.running && seen.status.exit_code == Some(0)),
             unchanged_ms: unchanged.as_millis() as u64,
             crawler: record.crawler,
         };
@@ -34,10 +34,10 @@ impl Observed {
         match silence {
             None => {}
             Some(NoAnswer::SinceStart(_)) if !instance.detail.is_empty() => {
-                instance.serving.awaits_answer = true
+                instance.serving.awaits_response = true
             }
             Some(NoAnswer::SinceStart(reason)) => {
-                instance.serving.awaits_answer = true;
+                instance.serving.awaits_response = true;
                 instance.detail.clone_from(reason);
                 instance.detail_repeats_parts = false;
             }
@@ -58,23 +58,23 @@ impl Observed {
 
         let seen = self.containers.get(service)?;
         let step_error = record.step_error.as_ref().map(|failure| &failure.text);
-        if let Some(instance) = self.apps.instance(&seen.found, step_error) {
+        if let Some(instance) = self.apps.instance(&seen.status, step_error) {
             return Some(instance);
         }
 
         let crash_history =
-            record.crashes.as_ref().filter(|e| e.epoch == seen.found.epoch || !seen.found.running);
-        let is_steady =
-            crash_history.is_some_and(|e| seen.found.running && now.duration_since(e.last) > STEADY);
-        let health = record.probe.as_ref().filter(|h| seen.found.running && h.is_about(&seen.found));
+            record.crashes.as_ref().filter(|e| e.epoch == seen.status.epoch || !seen.status.running);
+        let is_steady = crash_history
+            .is_some_and(|e| seen.status.running && now.duration_since(e.last) > STEADY_RUN_TIME);
+        let health = record.probe.as_ref().filter(|h| seen.status.running && h.is_about(&seen.status));
         let detail = crash_history
             .map(|e| e.detail.clone())
             .or(health.and_then(Health::last_error))
             .or(step_error.cloned());
 
         Some(Instance {
-            epoch: seen.found.epoch,
-            running: seen.found.running,
+            epoch: seen.status.epoch,
+            running: seen.status.running,
             healthy: health.and_then(Health::healthy),
             ended_count: if is_steady { 0 } else { crash_history.map_or(0, |history| history.count) },
             ended_by_itself: record.ended_by_itself,
@@ -86,8 +86,7 @@ impl Observed {
     }
 
     /// Replaces what a feature reports of this radiator under one code.
-    #[deprecated = "set_troubles=>set_problem_texts"]
-    pub fn set_troubles(&mut self, code: ProblemCode, texts: impl IntoIterator<Item = String>) {
+    pub fn set_problem_texts(&mut self, code: ProblemCode, texts: impl IntoIterator<Item = String>) {
         let problems = texts.into_iter().map(|text| Problem::new(code.clone(), text)).collect();
         self.set_problems(code, problems);
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_fence::lease_page::PageLease;
 use thermidor_model::failure::Failure;
-use thermidor_model::folder_observation::FolderLook;
+use thermidor_model::folder_observation::FolderObservation;
 use thermidor_model::spec::PartName;
 use thermidor_model::telemetry::{CrawlerReport, Readiness};
 use thermidor_model::{Backoff, ServiceName};
@@ -17,8 +17,7 @@ use tokio::sync::Mutex;
 pub(super) const RESTART_BACKOFF: Backoff = Backoff::from_millis(500, 30_000);
 
 /// How long a container must run before its earlier crashes are forgotten.
-#[deprecated = "STEADY=>STEADY_RUN_TIME"]
-pub(super) const STEADY: Duration = Duration::from_secs(60);
+pub(super) const STEADY_RUN_TIME: Duration = Duration::from_secs(60);
 
 /// The volume's epoch and the number of the copy that may write to it.
 pub type CopySession = Option<(u64, u64)>;
@@ -47,20 +46,17 @@ impl StartState {
         matches!(self, Self::Requested | Self::Returned)
     }
 
-    #[deprecated = "note_request=>record_request"]
-    pub fn note_request(&mut self) {
+    pub fn record_request(&mut self) {
         *self = Self::Requested;
     }
 
     /// Records that the request was answered, or has timed out.
-    #[deprecated = "note_return=>record_return"]
-    pub fn note_return(&mut self) {
+    pub fn record_return(&mut self) {
         *self = if self.may_run_unlisted() { Self::Returned } else { Self::Settled };
     }
 
     /// A list settles no open request, because it may be from before the engine began that start.
-    #[deprecated = "note_list=>record_list"]
-    pub(super) fn note_list(&mut self) {
+    pub(super) fn record_list(&mut self) {
         *self = if self.is_request_open() { Self::Requested } else { Self::Settled };
     }
 
@@ -104,7 +100,7 @@ pub struct ServiceRecord {
     /// Why this radiator does not get the service's build context.
     pub(super) missing_context: Option<Failure>,
     /// What is in those folders of an app that the home does not know yet.
-    pub(super) host_folders: Option<BTreeMap<String, Option<FolderLook>>>,
+    pub(super) host_folders: Option<BTreeMap<String, Option<FolderObservation>>>,
     /// An older container may start until the new image has arrived.
     pub(super) has_stand_in: bool,
     /// These parts get a new container while their app keeps running, and counts as current.
@@ -230,8 +226,7 @@ impl ServiceRecord {
     }
 
     /// Records how an attempt to prepare the service with this image has ended.
-    #[deprecated = "note_try=>record_attempt"]
-    pub fn note_try(&mut self, image: &str, ready: &Readiness) {
+    pub fn record_attempt(&mut self, image: &str, ready: &Readiness) {
         self.failed_preparation = match ready {
             Readiness::Ready => None,
             Readiness::Preparing(_) => self
@@ -247,8 +242,7 @@ impl ServiceRecord {
     }
 
     /// The readiness while the next attempt is under way. A build may take minutes to fail again in the same way.
-    #[deprecated = "readiness_during_try=>readiness_during_attempt"]
-    pub fn readiness_during_try(&mut self, image: &str) -> Readiness {
+    pub fn readiness_during_attempt(&mut self, image: &str) -> Readiness {
         let what = "its image is being downloaded or built";
         if let Some(failed) = &mut self.failed_preparation {
             failed.is_retrying = failed.image == image;
@@ -266,16 +260,17 @@ impl ServiceRecord {
     pub fn readiness_without_image(&mut self, image: &str) -> Readiness {
         match &self.failed_preparation {
             Some(failed) if failed.image == image => Readiness::Failed(failed.failure.clone()),
-            _ => self.readiness_during_try(image),
+            _ => self.readiness_during_attempt(image),
         }
     }
 
     /// Records that the container has ended unasked, or that the engine can't start it. The backoff grows, and in the
     /// end the service moves.
-    #[deprecated = "note_crash=>record_crash"]
-    pub fn note_crash(&mut self, epoch: u64, detail: String, now: Instant) {
-        let known =
-            self.crashes.take().filter(|it| it.epoch == epoch && now.duration_since(it.last) < STEADY * 5);
+    pub fn record_crash(&mut self, epoch: u64, detail: String, now: Instant) {
+        let known = self
+            .crashes
+            .take()
+            .filter(|it| it.epoch == epoch && now.duration_since(it.last) < STEADY_RUN_TIME * 5);
         let count = known.map_or(1, |it| it.count + 1);
         let backoff = RESTART_BACKOFF.delay(count);
         self.crashes = Some(CrashHistory { epoch, count, backoff_until: now + backoff, last: now, detail });

@@ -23,21 +23,18 @@ impl Observed {
     }
 
     /// Records that the engine is asked to start a container of the service.
-    #[deprecated = "note_start_request=>record_start_request"]
-    pub fn note_start_request(&mut self, service: &ServiceName) {
-        self.services.edit(service).start.note_request();
+    pub fn record_start_request(&mut self, service: &ServiceName) {
+        self.services.edit(service).start.record_request();
     }
 
     /// Records that the request to start was answered, or has timed out.
-    #[deprecated = "note_start_return=>record_start_return"]
-    pub fn note_start_return(&mut self, service: &ServiceName) {
-        self.services.edit(service).start.note_return();
+    pub fn record_start_return(&mut self, service: &ServiceName) {
+        self.services.edit(service).start.record_return();
     }
 
     /// Counts the engine's refusal to start a service as a crash.
-    #[deprecated = "note_refused_start=>record_refused_start"]
-    pub fn note_refused_start(&mut self, service: &ServiceName, epoch: u64, detail: String, now: Instant) {
-        self.services.edit(service).note_crash(epoch, detail, now);
+    pub fn record_refused_start(&mut self, service: &ServiceName, epoch: u64, detail: String, now: Instant) {
+        self.services.edit(service).record_crash(epoch, detail, now);
     }
 
     /// Records that the daemon stops or kills a service, so that its end is no crash.
@@ -49,7 +46,7 @@ impl Observed {
     pub fn begin_app_stop(&mut self, app: &ServiceName) {
         self.begin_stop(app);
         self.services.edit(app).stop_count += 1;
-        self.apps.note(app, AppRun::note_stop);
+        self.apps.update(app, AppRun::record_stop);
     }
 
     /// Forgets a service's crashes in other epochs than this one.

@@ -26,7 +26,7 @@ impl Radiator {
 
     fn end(&mut self, services: &str, has_succeeded: bool) {
         for service in services.split(' ') {
-            self.queue.note_end(&service.parse().unwrap(), has_succeeded, self.now);
+            self.queue.record_end(&service.parse().unwrap(), has_succeeded, self.now);
         }
     }
 

@@ -68,8 +68,7 @@ pub async fn survey_of(
 }
 
 impl SurveyDisks {
-    #[deprecated = "answer=>handle"]
-    pub async fn answer(self, meter: &UsageMeter) -> Option<DiskSurvey> {
+    pub async fn handle(self, meter: &UsageMeter) -> Option<DiskSurvey> {
         let age_max = if self.is_repeated { ROUND_TIMEOUT } else { Duration::ZERO };
         meter.disk_survey.get(age_max, ROUND_TIMEOUT, survey(meter.clone())).await
     }

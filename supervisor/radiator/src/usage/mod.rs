@@ -126,8 +126,8 @@ impl UsageMeter {
 
         let first_processes = {
             let observed = self.containers.shared.lock();
-            let running = observed.containers().iter().filter(|(_, seen)| seen.found.running);
-            Vec::from_iter(running.filter_map(|(service, seen)| Some((service.clone(), seen.found.pid?))))
+            let running = observed.containers().iter().filter(|(_, seen)| seen.status.running);
+            Vec::from_iter(running.filter_map(|(service, seen)| Some((service.clone(), seen.status.pid?))))
         };
         let here = Some(self.containers.node.id());
         let volumes = Vec::from_iter(state.volumes.iter().filter(|(_, it)| measuring_radiator(it) == here));

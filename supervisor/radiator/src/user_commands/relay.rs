@@ -1,6 +1,6 @@
 //! Connects the command line with a session on the radiator that has the service.
 
-use super::sessions::{POLL_MAX, SILENT_MAX, SessionCall, failure};
+use super::sessions::{IDLE_TIMEOUT, POLL_TIMEOUT, SessionCall, failure};
 use crate::apps::app_holds::AppHolds;
 use crate::command_support::{ApiConnection, COMMAND_TIMEOUT};
 use crate::leader::Leader;
@@ -93,7 +93,7 @@ async fn serve(
         failed = session.keep_alive() => failed,
     };
 
-    if let Err(e) = session.request(StreamMessage::Close, POLL_MAX).await {
+    if let Err(e) = session.request(StreamMessage::Close, POLL_TIMEOUT).await {
         tracing::debug!(%service, "its radiator will end the command by itself: {e:#}");
     }
     last
@@ -148,7 +148,7 @@ async fn open<'a>(
         let trusts_reports = began.elapsed() >= slowness::stretched(STALE_REPORT_WINDOW);
         let mut cause = None;
         if (why.is_none() || trusts_reports) && Instant::now() >= view_due {
-            let view = leader.ask_view().await;
+            let view = leader.query_view().await;
             view_due = Instant::now() + VIEW_POLL_INTERVAL;
             reason = view.as_ref().and_then(|view| Some(view.reasons.get(service)?.sentence.clone()));
             if trusts_reports && let Some(view) = view {
@@ -211,7 +211,7 @@ impl RemoteSession<'_> {
         let mut message = StreamMessage::Started;
         while !matches!(message, StreamMessage::Exit(_)) {
             send_message(caller, &message).await?;
-            message = self.request(StreamMessage::Poll, SILENT_MAX).await?;
+            message = self.request(StreamMessage::Poll, IDLE_TIMEOUT).await?;
         }
         Ok(message)
     }
@@ -220,15 +220,15 @@ impl RemoteSession<'_> {
     async fn pass_input(&self, caller: &mut FromCaller) -> anyhow::Result<StreamMessage> {
         loop {
             let message = receive_message(caller).await?;
-            while let StreamMessage::Waits(_) = self.request(message.clone(), SILENT_MAX).await? {}
+            while let StreamMessage::Waits(_) = self.request(message.clone(), IDLE_TIMEOUT).await? {}
         }
     }
 
     /// Keeps the session alive, because nothing is polled while the output waits for a pager. Ends only with an error.
     async fn keep_alive(&self) -> anyhow::Result<StreamMessage> {
         loop {
-            sleep(SILENT_MAX / 6).await;
-            self.request(StreamMessage::Idle, SILENT_MAX).await?;
+            sleep(IDLE_TIMEOUT / 6).await;
+            self.request(StreamMessage::Idle, IDLE_TIMEOUT).await?;
         }
     }
 }

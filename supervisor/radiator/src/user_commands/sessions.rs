@@ -24,12 +24,10 @@ use tokio::time::timeout;
 use tracing::{debug, warn};
 
 /// How long a call waits for output, or for room for its input.
-#[deprecated = "POLL_MAX=>POLL_TIMEOUT"]
-pub(super) const POLL_MAX: Duration = Duration::from_secs(1);
+pub(super) const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long either member may be silent.
-#[deprecated = "SILENT_MAX=>IDLE_TIMEOUT"]
-pub(super) const SILENT_MAX: Duration = Duration::from_secs(30);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How many messages may wait in each direction.
 const QUEUE_MAX: usize = 4;
@@ -95,7 +93,7 @@ impl Worker for OneOffSweeper {
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        Some(Backoff { first: SILENT_MAX, max: SILENT_MAX })
+        Some(Backoff { first: IDLE_TIMEOUT, max: IDLE_TIMEOUT })
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
@@ -124,8 +122,7 @@ impl CommandSessions {
         }
     }
 
-    #[deprecated = "answer=>handle"]
-    pub async fn answer(&self, SessionCall(number, message): SessionCall) -> anyhow::Result<RawBytes> {
+    pub async fn handle(&self, SessionCall(number, message): SessionCall) -> anyhow::Result<RawBytes> {
         let response = match message {
             // A start is not given up half-way.
             StreamMessage::Open(order) => thermidor_worker::spawn(self.clone().begin(number, order)).await?,
@@ -142,12 +139,12 @@ impl CommandSessions {
 
         match message {
             StreamMessage::Poll => {
-                if let Ok(next) = timeout(POLL_MAX, session.output.lock().await.recv()).await {
+                if let Ok(next) = timeout(POLL_TIMEOUT, session.output.lock().await.recv()).await {
                     return next.context("the command was ended");
                 }
             }
             StreamMessage::Stdin(_) | StreamMessage::StdinEnd => {
-                if timeout(POLL_MAX, session.input.send(message)).await.is_err() {
+                if timeout(POLL_TIMEOUT, session.input.send(message)).await.is_err() {
                     return Ok(StreamMessage::Waits("the command does not read its input".into()));
                 }
             }
@@ -188,9 +185,10 @@ impl CommandSessions {
                 printed.send(last.unwrap_or_else(failure)).await.is_ok()
             };
             let silent = async {
-                while timeout(slowness::stretched(SILENT_MAX), session.call_received.notified()).await.is_ok()
-                {
-                }
+                while timeout(slowness::stretched(IDLE_TIMEOUT), session.call_received.notified())
+                    .await
+                    .is_ok()
+                {}
             };
             tokio::select! {
                 _ = futures::future::join(reading, write_input(to_write, input)) => {}

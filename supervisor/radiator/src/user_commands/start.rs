@@ -110,7 +110,7 @@ fn wait_reason(
     let may_run = may_run(containers, app, epoch) && state.is_held(app);
     let observed = containers.shared.lock();
     let is_ready = observed.is_attached(app.as_str(), volume.epoch)
-        && observed.container(app).is_some_and(|seen| seen.current)
+        && observed.container(app).is_some_and(|seen| seen.is_current)
         && !observed.service(app).is_paused()
         && !volume.stops_its_service()
         && !state.awaits_snapshot(app);
@@ -167,11 +167,11 @@ async fn start_one_off(
     networks::before_start(containers, app).await?;
     containers.register_container(app, epoch).await.context("registering the app with the guard")?;
 
-    containers.shared.lock().note_start_request(app);
+    containers.shared.lock().record_start_request(app);
     let may_run = || may_run(containers, app, epoch);
     let started = containers.engine.start_one_off(plan, part, &order.command, epoch, may_run).await;
     containers.refresh().await;
-    containers.shared.lock().note_start_return(app);
+    containers.shared.lock().record_start_return(app);
 
     let registered = app_steps::register_group(containers, app, epoch).await;
     let attached = started?;

@@ -31,8 +31,7 @@ impl MemberCall for ReplicaQuery {
 }
 
 /// Handles the request of another member.
-#[deprecated = "answer=>handle"]
-pub async fn answer(
+pub async fn handle(
     paths: &Paths,
     ReplicaQuery(volume, begin): ReplicaQuery,
 ) -> Result<ImageCheck, CommandError> {
@@ -40,8 +39,7 @@ pub async fn answer(
 }
 
 /// Begins to check a replica, or asks for the progress.
-#[deprecated = "ask_holder=>query_holder"]
-pub async fn ask_holder(
+pub async fn query_holder(
     node: &Node,
     state: &State,
     volume: &VolumeName,
@@ -65,7 +63,7 @@ pub async fn begin(
     let failed = failed_copies(volume, record, leader);
     let Some(holder) = holder(state, volume, &failed, on)? else { return Ok(None) };
     let failed_too = failed.into_iter().filter(|other| *other != holder).collect();
-    ask_holder(node, state, volume, holder, Some(CheckOptions { failed_too, accept_loss })).await?;
+    query_holder(node, state, volume, holder, Some(CheckOptions { failed_too, accept_loss })).await?;
     Ok(Some(StartedCheck::Failed { node: holder, radiator: state.name_of(holder) }))
 }
 

@@ -40,7 +40,7 @@ fn worth_of(state: &State, name: &VolumeName, former: &Former, image: &FormerIma
     if state.is_expendable(name, image.id) {
         return Ok(without_own_writes);
     }
-    if !former.is_of(&state.authority_pem)? {
+    if !former.belongs_to(&state.authority_pem)? {
         return Ok(Worth::OfAnotherHome);
     }
 
@@ -192,7 +192,7 @@ mod tests {
         let mut state = before.clone();
         done(&mut state, Command::RaiseGeneration { generation_was: 1, remain: vec![2] });
         let positions = [(volume.clone(), Position { epoch: 1, seq: 40 })].into();
-        state.note_rescued_replicas(&before, &Survivor { node: 2, positions, ..Survivor::default() });
+        state.record_rescued_replicas(&before, &Survivor { node: 2, positions, ..Survivor::default() });
 
         let root = tempfile::tempdir().unwrap();
         let paths = Paths { data: root.path().join("data"), run: root.path().join("run") };

@@ -227,7 +227,7 @@ impl Volumes {
         };
         let mut connection = Connection::default();
         loop {
-            match self.control(volume).changed(&seen, &mut connection).await {
+            match self.control(volume).wait_for_change(&seen, &mut connection).await {
                 Ok(status) => {
                     self.record_status(volume, Some(status.clone()));
                     if !status.equals_except_progress(&seen) {
@@ -307,7 +307,7 @@ impl Volumes {
         // replica: that would replace a good one because its process was slow.
         let known = status.filter(|s| s.set_version > 0);
         let device = known.as_ref().map_or(Device::Absent, device_of);
-        let short = known.as_ref().and_then(|s| s.blocked_port.clone().or(s.short.clone()));
+        let short = known.as_ref().and_then(|s| s.blocked_port.clone().or(s.growth_error.clone()));
         let report = known.as_ref().map(Status::report);
         let health = known.map(|s| s.health).unwrap_or_default();
 
@@ -316,8 +316,7 @@ impl Volumes {
     }
 
     /// Returns once the state of each volume that is active here is known, or its process counts as gone.
-    #[deprecated = "wait_until_asked=>wait_for_first_status"]
-    pub async fn wait_until_asked(&self) {
+    pub async fn wait_for_first_status(&self) {
         let is_one_unknown = || {
             let state = self.state.borrow();
             let observed = self.shared.lock();

@@ -47,8 +47,7 @@ impl MemberCall for RepairQuery {
 
 type RepairStatus = (Health, Option<LostAndFound>, Option<RepairLosses>);
 
-#[deprecated = "answer=>handle"]
-pub async fn answer(paths: &Paths, query: RepairQuery) -> Result<RepairStatus, CommandError> {
+pub async fn handle(paths: &Paths, query: RepairQuery) -> Result<RepairStatus, CommandError> {
     carry_out(paths, query).await.map_err(order_error)
 }
 
@@ -82,8 +81,7 @@ async fn read_losses(paths: &Paths, volume: &VolumeName, status: &Status) -> Opt
 }
 
 /// Begins a full check, or queries its progress. Returns `None` if the service is between its stop and its start.
-#[deprecated = "ask_active=>query_active"]
-pub async fn ask_active(
+pub async fn query_active(
     node: &Node,
     state: &State,
     volume: &VolumeName,

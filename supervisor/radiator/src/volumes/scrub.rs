@@ -132,8 +132,7 @@ impl Worker for ScrubRecorder {
 }
 
 /// Handles the request of another member.
-#[deprecated = "answer=>handle"]
-pub async fn answer(paths: &Paths, BeginCheck(volume): BeginCheck) -> Result<u64, ControlError> {
+pub async fn handle(paths: &Paths, BeginCheck(volume): BeginCheck) -> Result<u64, ControlError> {
     VolumeControl::new(&paths.run, volume).check().await
 }
 

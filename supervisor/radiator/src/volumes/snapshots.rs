@@ -33,26 +33,24 @@ pub struct SnapshotRequest {
 
 impl MemberCall for SnapshotRequest {
     const NAME: &'static str = "snapshot";
-    type Response = SnapshotAnswer;
+    type Response = SnapshotResponse;
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[deprecated = "SnapshotAnswer=>SnapshotResponse"]
-pub struct SnapshotAnswer {
+pub struct SnapshotResponse {
     /// The snapshots that the radiator has listed or taken.
     pub snapshots: Vec<SnapshotView>,
     mount: Option<PathBuf>,
 }
 
 /// Handles the request of another member.
-#[deprecated = "answer=>handle"]
-pub async fn answer(paths: &Paths, request: SnapshotRequest) -> Result<SnapshotAnswer, CommandError> {
+pub async fn handle(paths: &Paths, request: SnapshotRequest) -> Result<SnapshotResponse, CommandError> {
     carry_out(paths, request).await.map_err(order_error)
 }
 
-async fn carry_out(paths: &Paths, request: SnapshotRequest) -> Result<SnapshotAnswer, ControlError> {
+async fn carry_out(paths: &Paths, request: SnapshotRequest) -> Result<SnapshotResponse, ControlError> {
     let control = VolumeControl::new(&paths.run, request.volume);
-    let mut response = SnapshotAnswer::default();
+    let mut response = SnapshotResponse::default();
     match request.order {
         SnapshotCommand::List => response.snapshots = control.snapshots().await?,
         SnapshotCommand::Take { name } => response.snapshots.push(control.take_snapshot(name).await?),
@@ -64,13 +62,12 @@ async fn carry_out(paths: &Paths, request: SnapshotRequest) -> Result<SnapshotAn
 }
 
 /// Has a radiator carry out an order.
-#[deprecated = "ask_radiator=>call_radiator"]
-pub async fn ask_radiator(
+pub async fn call_radiator(
     node: &Node,
     holder: NodeId,
     volume: &VolumeName,
     order: SnapshotCommand,
-) -> Result<SnapshotAnswer, MemberError> {
+) -> Result<SnapshotResponse, MemberError> {
     let timeout = if order == SnapshotCommand::List { LIST_TIMEOUT } else { ACTION_TIMEOUT };
     call(node, holder, &SnapshotRequest { volume: volume.clone(), order }, timeout).await
 }
@@ -120,7 +117,7 @@ pub async fn snapshot(
         SnapshotCommand::Take { .. } => write_back::before_snapshot(node, state, &record.service).await,
         _ => None,
     };
-    let response = ask_radiator(node, holder, volume, order).await;
+    let response = call_radiator(node, holder, volume, order).await;
     let response = response.map_err(|e| CommandError::from(e).context(&radiator))?;
     let items = response.snapshots.into_iter().map(|s| SnapshotLine::of(&radiator, s)).collect();
     Ok(SnapshotList { items, silent: vec![], radiator: Some(radiator), mount: response.mount, warning })
@@ -128,7 +125,7 @@ pub async fn snapshot(
 
 async fn list(node: &Node, state: &State, volume: &VolumeName, holders: Vec<NodeId>) -> SnapshotList {
     let requests = holders.into_iter().map(|holder| async move {
-        (state.name_of(holder), ask_radiator(node, holder, volume, SnapshotCommand::List).await)
+        (state.name_of(holder), call_radiator(node, holder, volume, SnapshotCommand::List).await)
     });
 
     let mut list = SnapshotList::default();

@@ -188,7 +188,7 @@ async fn wait_for_stall(containers: &Containers, volumes: &Volumes, served: &Ser
             let paths = paths.clone();
             write_test = Some(thermidor_worker::spawn(async move {
                 // An error is an answer too, and the volume's process deals with its cause.
-                if let Err(e) = write_back_process::ask(paths.clone(), Task::TestWriting).await {
+                if let Err(e) = write_back_process::request(paths.clone(), Task::TestWriting).await {
                     debug!(dir = %paths.dir.display(), "can't write to the volume: {e}");
                 }
             }));

@@ -17,7 +17,7 @@ fn active() -> Status {
         set_version: 1,
         fenced: None,
         snapshots: vec![],
-        short: None,
+        growth_error: None,
         blocked_port: None,
         health: Default::default(),
         in_sync: BTreeSet::new(),

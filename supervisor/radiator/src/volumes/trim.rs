@@ -24,8 +24,7 @@ impl MemberCall for TrimVolume {
 }
 
 /// Handles the request of another member.
-#[deprecated = "answer=>handle"]
-pub async fn answer(paths: &Paths, TrimVolume(volume): TrimVolume) -> Result<u64, OrderError> {
+pub async fn handle(paths: &Paths, TrimVolume(volume): TrimVolume) -> Result<u64, OrderError> {
     Ok(VolumeControl::new(&paths.run, volume).trim().await?)
 }
 

@@ -62,7 +62,7 @@ pub async fn before_snapshot(node: &Node, state: &State, service: &ServiceName) 
 
 /// Writes back a volume that is attached on this radiator. If it is not mounted, nothing of it is in memory.
 pub async fn here(paths: &Paths, volume: &VolumeName) -> io::Result<()> {
-    write_back_process::ask(VolumePaths { dir: paths.volume(volume.as_str()) }, Task::WriteBack).await
+    write_back_process::request(VolumePaths { dir: paths.volume(volume.as_str()) }, Task::WriteBack).await
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -77,8 +77,7 @@ impl MemberCall for WriteBack {
 }
 
 /// Handles the request of a member.
-#[deprecated = "answer=>handle"]
-pub async fn answer(paths: &Paths, WriteBack { service, volume }: WriteBack) -> anyhow::Result<Acknowledged> {
+pub async fn handle(paths: &Paths, WriteBack { service, volume }: WriteBack) -> anyhow::Result<Acknowledged> {
     let page = LeasePage::open(&paths.lease_page()).ok();
     ensure!(!is_paused(page.as_ref(), &service), "{service} is paused");
     here(paths, &volume).await.map_err(|e| anyhow!("can't write the volume back: {e}"))?;
@@ -333,7 +332,7 @@ mod tests {
         let page = LeasePage::create(&paths.lease_page()).unwrap();
         for (until_ns, is_written) in [(u64::MAX, true), (boottime_ns(), false)] {
             page.set("mail", thermidor_fence::lease_page::PageLease { epoch: 1, until_ns }).unwrap();
-            let response = answer(&paths, WriteBack { service: mail(), volume: box_volume() }).await;
+            let response = handle(&paths, WriteBack { service: mail(), volume: box_volume() }).await;
             assert_eq!(response.is_ok(), is_written);
         }
     }

@@ -44,8 +44,7 @@ struct Response {
 }
 
 /// Has the process do a task on a volume. A volume that is not mounted has nothing in memory, and is skipped.
-#[deprecated = "ask=>request"]
-pub(super) async fn ask(volume: VolumePaths, task: Task) -> io::Result<()> {
+pub(super) async fn request(volume: VolumePaths, task: Task) -> io::Result<()> {
     let send = move || -> io::Result<_> {
         if FileSystem::open(&volume)?.is_none() {
             return Ok(None);

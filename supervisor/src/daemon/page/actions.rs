@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::events::Wording;
-use thermidor_api::page::action::{Deed, DeedReport, SPANS_MAX};
+use thermidor_api::page::action::{DeedReport, PageAction, SPANS_MAX};
 use thermidor_api::page::{Right, Viewer};
 use thermidor_host::paths::Paths;
 use thermidor_model::event::PageEvent;
@@ -42,11 +42,11 @@ pub(super) fn too_many() -> CommandError {
 }
 
 /// Checks that this viewer may do an action, and gives a new target the time at which it ends.
-fn authorize(state: &State, viewer: &Viewer, mut action: Deed) -> Result<Deed, CommandError> {
+fn authorize(state: &State, viewer: &Viewer, mut action: PageAction) -> Result<PageAction, CommandError> {
     let refused = |error: PageRefusal| Err(Refusal::from(error).into());
-    let (Deed::Target { radiator, .. }
-    | Deed::FollowSchedule { radiator }
-    | Deed::SetSchedule { radiator, .. }) = &action
+    let (PageAction::Target { radiator, .. }
+    | PageAction::FollowSchedule { radiator }
+    | PageAction::SetSchedule { radiator, .. }) = &action
     else {
         return Ok(action);
     };
@@ -61,11 +61,11 @@ fn authorize(state: &State, viewer: &Viewer, mut action: Deed) -> Result<Deed, C
     }
 
     let targets_c = match &action {
-        Deed::Target { celsius, .. } => vec![*celsius],
-        Deed::SetSchedule { comfort, .. } if comfort.schedule.len() > SPANS_MAX => {
+        PageAction::Target { celsius, .. } => vec![*celsius],
+        PageAction::SetSchedule { comfort, .. } if comfort.schedule.len() > SPANS_MAX => {
             return refused(PageRefusal::TooManyPeriods { most: SPANS_MAX });
         }
-        Deed::SetSchedule { comfort, .. } => new_targets_c(comfort, room.comfort.as_ref()),
+        PageAction::SetSchedule { comfort, .. } => new_targets_c(comfort, room.comfort.as_ref()),
         _ => Vec::new(),
     };
 
@@ -76,7 +76,7 @@ fn authorize(state: &State, viewer: &Viewer, mut action: Deed) -> Result<Deed, C
         return refused(PageRefusal::OutOfFamilyRange { celsius, lowest, highest });
     }
 
-    if let Deed::Target { until, .. } = &mut action {
+    if let PageAction::Target { until, .. } = &mut action {
         let has_steps = room.comfort.as_ref().is_some_and(|comfort| comfort.next_step_in(0).is_some());
         if until.as_deref().is_none_or(|until| until == "next") {
             *until = Some(if has_steps { "next" } else { UNSCHEDULED_TARGET_DURATION }.to_owned());
@@ -93,8 +93,8 @@ fn new_targets_c(new: &ComfortSpec, old: Option<&ComfortSpec>) -> Vec<f64> {
 }
 
 /// A new schedule is applied with all of home.yaml, whose warnings are for an admin.
-fn may_read_output(viewer: &Viewer, action: &Deed) -> bool {
-    viewer.has(Right::Manage) || !matches!(action, Deed::SetSchedule { .. })
+fn may_read_output(viewer: &Viewer, action: &PageAction) -> bool {
+    viewer.has(Right::Manage) || !matches!(action, PageAction::SetSchedule { .. })
 }
 
 /// Runs an action's command, and returns its output once it has ended or the page has waited long enough.
@@ -102,7 +102,7 @@ pub(super) async fn run(
     node: &Node,
     paths: &Paths,
     viewer: Viewer,
-    action: Deed,
+    action: PageAction,
     permit: OwnedSemaphorePermit,
 ) -> Result<DeedReport, CommandError> {
     let action = authorize(&node.state().borrow(), &viewer, action)?;
@@ -154,7 +154,7 @@ pub(super) fn record(node: &Node, event: PageEvent) {
 /// The command reads its action from standard input, which is a socket, and writes its result back there.
 async fn execute(
     paths: &Paths,
-    action: &Deed,
+    action: &PageAction,
     output: &Mutex<Vec<u8>>,
 ) -> anyhow::Result<Result<(), CommandError>> {
     let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
@@ -202,7 +202,7 @@ mod tests {
             Some(ComfortSpec { target_c: 20.0, schedule: vec![night] });
         radiators.get_mut("bureau").unwrap().heats = Heats::Water { tank_l: 200.0 };
 
-        let action = Deed::Target { radiator: radiator.parse().unwrap(), celsius, until: None };
+        let action = PageAction::Target { radiator: radiator.parse().unwrap(), celsius, until: None };
         let viewer = Viewer { person: "marie".into(), role, is_secure };
         authorize(&state, &viewer, action)
             .map(|action| action.command())
@@ -241,7 +241,7 @@ mod tests {
             authorize(
                 &state,
                 &viewer,
-                Deed::SetSchedule { radiator: room.parse().unwrap(), comfort, revision: String::new() },
+                PageAction::SetSchedule { radiator: room.parse().unwrap(), comfort, revision: String::new() },
             )
             .is_ok()
         };
@@ -255,7 +255,7 @@ mod tests {
     fn the_family_reads_no_warnings_about_home_yaml() {
         let comfort = ComfortSpec { target_c: 20.0, schedule: Vec::new() };
         let action =
-            Deed::SetSchedule { radiator: "salon".parse().unwrap(), comfort, revision: String::new() };
+            PageAction::SetSchedule { radiator: "salon".parse().unwrap(), comfort, revision: String::new() };
         let may = |role| may_read_output(&Viewer { person: "marie".into(), role, is_secure: true }, &action);
         assert!(may(PageRole::Admin) && !may(PageRole::Family));
     }

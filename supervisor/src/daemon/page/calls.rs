@@ -12,12 +12,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_api::history::STEP_MS;
 use thermidor_api::page::logins::INVITATION_S;
-use thermidor_api::page::view::{AppFacts, HomeGlance, HomeView};
+use thermidor_api::page::view::{AppFacts, HomeSummary, HomeView};
 use thermidor_api::page::{
     CALL_MAX, POINTS_MAX, PageCall, PageRequest, Right, SOCKET, Viewer, YamlDraft, no_login,
 };
 use thermidor_api::status::HomeStatus;
-use thermidor_api::{CommandError, EncodedAnswer, Reply};
+use thermidor_api::{CommandError, EncodedResponse, Reply};
 use thermidor_heat::history::curve;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::confinement::NOBODY;
@@ -108,7 +108,7 @@ impl CallHandler {
     async fn serve(self: Arc<Self>, stream: UnixStream) -> anyhow::Result<()> {
         let mut connection = Framed::new(stream, LinesCodec::new_with_max_length(CALL_MAX));
         let text = timeout(REQUEST_TIMEOUT, connection.next()).await?.context("it has sent nothing")??;
-        let PageCall { token, is_secure, ask: request } = serde_json::from_str(&text)?;
+        let PageCall { token, is_secure, request } = serde_json::from_str(&text)?;
 
         let token = token.unwrap_or_default();
         let needs = request.needs();
@@ -183,7 +183,7 @@ impl CallHandler {
 
         // Without a leader, a request for its view would take seconds.
         let is_alone = watch.leaderless.lock().is_some() && watch.node.leadership().borrow().leader.is_none();
-        let view = if is_alone { None } else { watch.leader.ask_view().await };
+        let view = if is_alone { None } else { watch.leader.query_view().await };
         let state = watch.node.state().borrow();
         let status = home_watch::status(watch, &state, view.as_ref());
         *cached = Some(CachedStatus { made: Instant::now(), state: state.clone(), status: status.clone() });
@@ -195,7 +195,7 @@ impl CallHandler {
         request: PageRequest,
         viewer: Viewer,
         token: &str,
-    ) -> Result<EncodedAnswer, CommandError> {
+    ) -> Result<EncodedResponse, CommandError> {
         let PageParts { paths, watch, logins, mail, specs, .. } = &self.parts;
         let node = &watch.node;
         let history = (paths.data.as_path(), &watch.heat);
@@ -204,7 +204,7 @@ impl CallHandler {
             PageRequest::Sign { message, reply } => reply.with(logins.site.sign(&message)?.into()),
             PageRequest::Glance(reply) => {
                 let (state, status) = self.status().await;
-                reply.with(HomeGlance::of(&status, &AppFacts::of_home(&state, unix_ms()), unix_ms()))
+                reply.with(HomeSummary::of(&status, &AppFacts::of_home(&state, unix_ms()), unix_ms()))
             }
             PageRequest::PeekLink { secret, reply } => reply.with(logins.link(&secret)?),
             PageRequest::UseLink { secret, device, reply } => {

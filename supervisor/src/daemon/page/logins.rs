@@ -11,7 +11,7 @@ use thermidor_api::CommandError;
 use thermidor_api::page::logins::{INVITATION_S, LoginList, PageInvitation};
 use thermidor_host::clock::unix_ms;
 use thermidor_model::page::{
-    DEVICE_TOKEN_START, PageChange, PageLink, PageLogin, PageRecords, PageRole, secret_hash,
+    DEVICE_TOKEN_PREFIX, PageChange, PageLink, PageLogin, PageRecords, PageRole, secret_hash,
 };
 use thermidor_model::refusal::PageRefusal;
 use thermidor_model::spec::{PAGE_PORT, unknown_name};
@@ -50,7 +50,7 @@ fn new_secret() -> String {
 }
 
 fn new_device_token() -> String {
-    format!("{DEVICE_TOKEN_START}{}", new_secret())
+    format!("{DEVICE_TOKEN_PREFIX}{}", new_secret())
 }
 
 fn refused(error: PageRefusal) -> CommandError {
@@ -169,7 +169,7 @@ impl Logins {
         ttl_s: u64,
     ) -> Result<PageInvitation, CommandError> {
         self.ensure_possible()?;
-        let is_local = self.leader.ask_view().await.is_none();
+        let is_local = self.leader.query_view().await.is_none();
         let role = if is_local { PageRole::Read } else { role };
 
         let secret = new_secret();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use thermidor_api::mail::people::{AppPasswords, PeopleRequest, UsedSpace};
 use thermidor_api::page::view::MailboxView;
 use thermidor_api::page::{Right, Viewer};
-use thermidor_api::{Ask, CommandError};
+use thermidor_api::{CommandError, TypedRequest};
 use thermidor_mail::MailParts;
 use thermidor_model::{ServiceName, State};
 use thermidor_services::recipe::mail_pages::ProgramSettings;
@@ -14,12 +14,12 @@ use thermidor_services::recipe::mail_pages::ProgramSettings;
 /// The used space is left out if mail takes longer to report it.
 const USED_SPACE_TIMEOUT: Duration = Duration::from_secs(2);
 
-async fn query_mail<A: Ask<Table = PeopleRequest>>(
+async fn query_mail<A: TypedRequest<Table = PeopleRequest>>(
     parts: &MailParts,
     service: &ServiceName,
     request: A,
 ) -> Result<A::Response, CommandError> {
-    let answer = thermidor_mail::answer(parts, service.clone(), request.into_table().into()).await?;
+    let answer = thermidor_mail::handle_request(parts, service.clone(), request.into_table().into()).await?;
     answer.decode::<A>().map_err(|error| CommandError::new(error.to_string()))
 }
 

@@ -23,7 +23,7 @@ use thermidor_host::owned_descriptor::watch_readable;
 use thermidor_host::paths::Paths;
 use thermidor_mail::MailParts;
 use thermidor_model::page::PageRecords;
-use thermidor_model::spec::web_types::published;
+use thermidor_model::spec::web_types::published_ports;
 use thermidor_model::{Problem, ProblemCode, State};
 use thermidor_radiator::command_support::ApiConnection;
 use thermidor_radiator::container_specs::ContainerSpecs;
@@ -69,7 +69,7 @@ enum PagePort {
 fn wanted_port(state: &State, logins: &Logins) -> PagePort {
     let Some(port) = logins.port(state) else { return PagePort::Closed };
     let mut services = state.spec().into_iter().flat_map(|spec| &spec.services);
-    match services.find(|(_, it)| published(it).iter().any(|(_, at)| at.published == port && !at.udp)) {
+    match services.find(|(_, it)| published_ports(it).iter().any(|(_, at)| at.published == port && !at.udp)) {
         Some((name, _)) => PagePort::Taken { port, service: name.to_string() },
         None => PagePort::Free(port),
     }

@@ -19,7 +19,7 @@ use thermidor_radiator::ingress::routes::client_address;
 use thermidor_radiator::observed::SharedObserved;
 use thermidor_raft::Node;
 use thermidor_services::docker::{self, Engine};
-use thermidor_services::probe::{MailProbe, Probe, Probed};
+use thermidor_services::probe::{MailProbe, Probe, ProbeOutcome};
 use thermidor_services::recipe::mail::{PROXY_OFFSET, mail_authority};
 use thermidor_services::recipe::{jobs, yacy};
 use thermidor_worker::{Stopped, Worker};
@@ -59,7 +59,7 @@ const PROBES_MAX: usize = 64;
 struct FinishedProbe {
     service: ServiceName,
     instance: docker::ContainerStatus,
-    probed: Probed,
+    probed: ProbeOutcome,
 }
 
 /// Starts each probe that is due in a task of its own, and records the results.
@@ -85,7 +85,9 @@ impl ProbeScheduler {
             let limit = slowness::stretched_less(PROBE_TIMEOUT);
             let probed = tokio::time::timeout(limit, probes.probe_with_present_trust(&state, &instance))
                 .await
-                .unwrap_or_else(|_| Probed::of(vec![], Some(format!("no answer in {} s", limit.as_secs()))));
+                .unwrap_or_else(|_| {
+                    ProbeOutcome::of(vec![], Some(format!("no answer in {} s", limit.as_secs())))
+                });
             // The scheduler outlives every probe; if it is gone, the daemon is ending.
             let _ended_daemon = result_sender.send(FinishedProbe { service, instance, probed }).await;
         });
@@ -127,16 +129,18 @@ impl Worker for ProbeScheduler {
 /// Returns how often a service is probed, or `None` if there is nothing to probe.
 fn schedule(spec: &ServiceSpec) -> Option<ProbeSchedule> {
     let interval = match &spec.recipe {
-        Some(RecipeSpec::Mail(settings)) => mail::round_interval(Duration::from_secs(settings.probe_every_s)),
+        Some(RecipeSpec::Mail(settings)) => {
+            mail::round_interval(Duration::from_secs(settings.probe_interval_s))
+        }
         Some(RecipeSpec::Yacy(_)) => {
-            return Some(ProbeSchedule { every: YACY_INTERVAL, patience: YACY_STARTUP_TIMEOUT });
+            return Some(ProbeSchedule { interval: YACY_INTERVAL, start_timeout: YACY_STARTUP_TIMEOUT });
         }
         Some(RecipeSpec::Web(_)) => WEB_INTERVAL,
         Some(RecipeSpec::Vault(_) | RecipeSpec::Jobs) => VAULT_INTERVAL,
         None if spec.is_probed() => HEALTH_INTERVAL,
         None => return None,
     };
-    Some(ProbeSchedule { every: interval, patience: slowness::stretched_less(STARTUP_TIMEOUT) })
+    Some(ProbeSchedule { interval, start_timeout: slowness::stretched_less(STARTUP_TIMEOUT) })
 }
 
 /// Probes the services that are active on this radiator. Cheap to clone.
@@ -160,9 +164,9 @@ impl Probes {
             .iter()
             .filter_map(|(name, seen)| {
                 let service = state.services.get(name)?;
-                let is_active_here = service.active == Some(me) && service.epoch == seen.found.epoch;
+                let is_active_here = service.active == Some(me) && service.epoch == seen.status.epoch;
                 let schedule = schedule(state.declared_service(name)?)?;
-                (is_active_here && seen.found.running).then(|| (name.clone(), seen.found.clone(), schedule))
+                (is_active_here && seen.status.running).then(|| (name.clone(), seen.status.clone(), schedule))
             })
             .collect();
 
@@ -170,7 +174,11 @@ impl Probes {
     }
 
     /// Probes an instance. If mail has taken a new certificate during a failed probe, it is probed again.
-    async fn probe_with_present_trust(&self, state: &State, instance: &docker::ContainerStatus) -> Probed {
+    async fn probe_with_present_trust(
+        &self,
+        state: &State,
+        instance: &docker::ContainerStatus,
+    ) -> ProbeOutcome {
         let service = &instance.service;
         let probed = self.probe(state, instance).await;
         let current = self.node.state().borrow();
@@ -181,30 +189,30 @@ impl Probes {
         probed
     }
 
-    async fn probe(&self, state: &State, instance: &docker::ContainerStatus) -> Probed {
+    async fn probe(&self, state: &State, instance: &docker::ContainerStatus) -> ProbeOutcome {
         let service = &instance.service;
         let Some(spec) = state.declared_service(service) else {
-            return Probed::unknown("it is not declared");
+            return ProbeOutcome::unknown("it is not declared");
         };
 
         let own = self.node.address().ip();
         match &spec.recipe {
             Some(RecipeSpec::Mail(settings)) => match self.mail_probe(state, service, spec, settings) {
                 Ok(probe) => self.mail_round(instance, spec, settings, Box::new(probe)).await,
-                Err(e) => Probed::unknown(format!("{e:#}")),
+                Err(e) => ProbeOutcome::unknown(format!("{e:#}")),
             },
             Some(RecipeSpec::Yacy(_)) => match client_address(state, own, spec, &[yacy::http_port(spec)]) {
                 Some(address) => yacy::probe(address.port()).run(service, address.ip(), &self.engine).await,
-                None => Probed::unknown("its port is not published"),
+                None => ProbeOutcome::unknown("its port is not published"),
             },
             Some(RecipeSpec::Jobs) => match client_address(state, own, spec, &[JOBS_PORT]) {
                 Some(address) => jobs::probe(address.port()).run(service, address.ip(), &self.engine).await,
-                None => Probed::unknown("its port is not published"),
+                None => ProbeOutcome::unknown("its port is not published"),
             },
             Some(RecipeSpec::Vault(settings)) => self.probe_vault(state, service, spec, settings).await,
             Some(RecipeSpec::Web(settings)) => match client_address(state, own, spec, &[WEB_HTTPS]) {
                 Some(address) => web::probe(&self.engine, state, service, settings, address).await,
-                None => Probed::unknown("its port is not published"),
+                None => ProbeOutcome::unknown("its port is not published"),
             },
             None => Probe::Health.run(service, own, &self.engine).await,
         }
@@ -216,8 +224,8 @@ impl Probes {
         spec: &ServiceSpec,
         settings: &MailSpec,
         probe: Box<MailProbe>,
-    ) -> Probed {
-        let interval = Duration::from_secs(settings.probe_every_s);
+    ) -> ProbeOutcome {
+        let interval = Duration::from_secs(settings.probe_interval_s);
         let queue = mail::read_queue(&self.paths, spec);
         let round = self.deliveries.begin(instance, interval, Instant::now(), queue).await;
 
@@ -251,7 +259,7 @@ impl Probes {
             address: format!("{PROBE_ACCOUNT}@{}", settings.domain),
             password: probe_password(&self.node, service)?,
             own_mailbox: true,
-            limit: slowness::stretched_less(STEP_TIMEOUT),
+            timeout: slowness::stretched_less(STEP_TIMEOUT),
         })
     }
 }
@@ -305,6 +313,6 @@ mod tests {
             ..Default::default()
         };
         spec.recipe = Some(RecipeSpec::Yacy(settings));
-        assert!(schedule(&spec).unwrap().patience > Duration::from_secs(12 * 3600));
+        assert!(schedule(&spec).unwrap().start_timeout > Duration::from_secs(12 * 3600));
     }
 }

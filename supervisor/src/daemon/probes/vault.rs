@@ -11,7 +11,7 @@ use thermidor_model::ServiceName;
 use thermidor_model::spec::{ServiceSpec, VAULT_PORT, VaultSpec};
 use thermidor_model::state::State;
 use thermidor_radiator::ingress::routes::client_address;
-use thermidor_services::probe::{Leg, Probed};
+use thermidor_services::probe::{Leg, ProbeOutcome};
 use thermidor_transport::{ConnectError, DialError, OwnCertificate, Pin, TransportKeyPair, dial_vault};
 
 /// How long the vault may take to respond. That is longer than connections are parked during a move.
@@ -26,31 +26,31 @@ impl Probes {
         service: &ServiceName,
         spec: &ServiceSpec,
         settings: &VaultSpec,
-    ) -> Probed {
+    ) -> ProbeOutcome {
         let key = match kit(&self.node) {
             Ok(Some(kit)) => kit.transport().map_err(anyhow::Error::from),
-            Ok(None) => return Probed::unknown("it waits for the home's first friend"),
+            Ok(None) => return ProbeOutcome::unknown("it waits for the home's first friend"),
             Err(e) => Err(e),
         };
         let key = match key {
             Ok(key) => key,
-            Err(e) => return Probed::unknown(format!("{e:#}")),
+            Err(e) => return ProbeOutcome::unknown(format!("{e:#}")),
         };
 
         let Some(address) = client_address(state, self.node.address().ip(), spec, &[VAULT_PORT]) else {
-            return Probed::unknown(format!("its port {VAULT_PORT} is not published"));
+            return ProbeOutcome::unknown(format!("its port {VAULT_PORT} is not published"));
         };
 
         let begun = Instant::now();
         let mut legs = Vec::new();
         let check = async {
             check_connection(address, &key, state.generation, CONNECT_TIMEOUT).await?;
-            legs.push(Leg { name: "connect", took: begun.elapsed() });
+            legs.push(Leg { name: "connect", duration: begun.elapsed() });
             let status = vault_status_of(&self.paths, service).await.map_err(|e| e.to_string())?;
             check_spaces(state, service, settings, &status)
         };
         let error = check.await.err();
-        Probed::of(legs, error)
+        ProbeOutcome::of(legs, error)
     }
 }
 
@@ -138,7 +138,7 @@ mod tests {
             },
             words: ["a", "b", "c", "d"].map(String::from),
             confirmed_ms,
-            claims: None,
+            claimed_generation: None,
             kit_claims: vec![],
         };
 

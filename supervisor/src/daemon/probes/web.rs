@@ -9,7 +9,7 @@ use thermidor_model::site_dns::certificate_secret;
 use thermidor_model::spec::{MailSiteRole, WebSpec};
 use thermidor_model::{ServiceName, State};
 use thermidor_services::docker::Engine;
-use thermidor_services::probe::{Leg, Probed, web};
+use thermidor_services::probe::{Leg, ProbeOutcome, web};
 
 /// How long one handshake may take.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -23,7 +23,7 @@ pub(super) async fn probe(
     server: &ServiceName,
     settings: &WebSpec,
     address: SocketAddr,
-) -> Probed {
+) -> ProbeOutcome {
     let began = Instant::now();
     let names: Vec<String> =
         state.spec().into_iter().flat_map(|home| home.web_names()).map(|(_, name)| name).collect();
@@ -42,10 +42,10 @@ pub(super) async fn probe(
                 }
             }
             Ok(shown) => faults.extend(web::fault(shown.as_ref(), unix_ms()).map(|fault| (name, fault))),
-            Err(e) => return Probed::of(vec![], Some(format!("{name}: {e}"))),
+            Err(e) => return ProbeOutcome::of(vec![], Some(format!("{name}: {e}"))),
         }
     }
-    let legs = vec![Leg { name: "certificates", took: began.elapsed() }];
+    let legs = vec![Leg { name: "certificates", duration: began.elapsed() }];
 
     let log = if faults.is_empty() { Vec::new() } else { read_log(engine, server).await };
     // Mail is set up before its name is in the DNS, so that alone is no fault.
@@ -66,7 +66,7 @@ pub(super) async fn probe(
         format!("{name} {fault}: {}", web::last_failure(&log, name).unwrap_or(advice))
     };
     let problems: Vec<String> = faults.iter().map(describe).collect();
-    Probed::of(legs, (!problems.is_empty()).then(|| problems.join("; ")))
+    ProbeOutcome::of(legs, (!problems.is_empty()).then(|| problems.join("; ")))
 }
 
 /// Returns as much of the log as can be read. A fault is reported even without its reason.

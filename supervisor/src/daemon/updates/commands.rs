@@ -1,11 +1,11 @@
 //! Handles the requests of `thermidor update`.
 
 use super::Updates;
-use super::prepared::PreparedQuestion;
+use super::prepared::PreparedQuery;
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_api::updates::{UpdateLine, UpdateOffer, UpdateRequest};
-use thermidor_api::{CommandError, EncodedAnswer};
+use thermidor_api::{CommandError, EncodedResponse};
 use thermidor_host::clock::unix_ms;
 use thermidor_model::spec::HomeSpec;
 use thermidor_model::state::Role;
@@ -25,8 +25,11 @@ fn has_no_test(home: &HomeSpec, service: &ServiceName) -> bool {
 }
 
 impl Updates {
-    #[deprecated = "answer=>handle"]
-    pub async fn answer(&self, state: &State, request: UpdateRequest) -> Result<EncodedAnswer, CommandError> {
+    pub async fn handle(
+        &self,
+        state: &State,
+        request: UpdateRequest,
+    ) -> Result<EncodedResponse, CommandError> {
         let node = &self.containers.node;
         let needs_images = !matches!(request, UpdateRequest::Order { .. } | UpdateRequest::Show { .. });
         if node.identity().own.role == Role::Witness && needs_images {
@@ -40,7 +43,7 @@ impl Updates {
             }
             UpdateRequest::Show { service, reply } => reply.with(update_line(state, &service)),
             UpdateRequest::Begin { service, wish, reply } => {
-                let begun = self.order(&service, UpdateOrder::Begin { wish }).await?;
+                let begun = self.order(&service, UpdateOrder::Begin { options: wish }).await?;
                 reply.with(begun.ok_or_else(|| no_update(&service))?)
             }
             UpdateRequest::Cancel { service, reply } => {
@@ -49,7 +52,7 @@ impl Updates {
             }
             UpdateRequest::Order { service, order, reply } => reply.with(self.order(&service, order).await?),
             UpdateRequest::Prepared { service, versions, reply } => {
-                reply.with(self.ask_active(state, PreparedQuestion { service, versions }).await)
+                reply.with(self.ask_active(state, PreparedQuery { service, versions }).await)
             }
         }
     }

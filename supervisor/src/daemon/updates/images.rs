@@ -1,6 +1,6 @@
 //! The images of an update. Every standby gets the new images first, and the unused ones are removed last.
 
-use super::prepared::PreparedQuestion;
+use super::prepared::PreparedQuery;
 use super::{ImageProgress, Updates};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -63,7 +63,7 @@ impl Updates {
     }
 
     /// Returns why the active radiator could not start an app in these versions yet, or `None` if it could.
-    pub(super) async fn ask_active(&self, state: &State, query: PreparedQuestion) -> Option<String> {
+    pub(super) async fn ask_active(&self, state: &State, query: PreparedQuery) -> Option<String> {
         let service = &query.service;
         let Some(active) = state.active_radiator(service) else {
             return Some(format!("{service} has no radiator yet; `thermidor explain {service}` says why"));
@@ -81,7 +81,7 @@ impl Updates {
         };
 
         let is_active = state.is_active_on(service, self.containers.node.id());
-        let stands_by = self.containers.shared.lock().container(service).is_some_and(|seen| seen.current);
+        let stands_by = self.containers.shared.lock().container(service).is_some_and(|seen| seen.is_current);
         if !is_active && !stands_by {
             return ImageProgress::Done;
         }
@@ -104,7 +104,7 @@ impl Updates {
 
     async fn get_new_images(&self, service: &ServiceName, update: &Update) -> Result<(), String> {
         let mut images = images_of(&self.containers, service).map_err(|e| e.to_string())?;
-        for (part, change) in &update.wish.changes {
+        for (part, change) in &update.options.changes {
             let image = images.remove(part).filter(|image| image.name() == change.image);
             let image = image.ok_or_else(|| format!("home.yaml no longer has {}", change.image))?;
             let image = image.at_version(Some(change.new.clone()));
@@ -116,7 +116,7 @@ impl Updates {
     async fn remove_images_of(&self, state: &State, service: &ServiceName, update: &Update) {
         // A service that has left home.yaml has no images to name.
         let Ok(mut images) = images_of(&self.containers, service) else { return };
-        for (part, change) in &update.wish.changes {
+        for (part, change) in &update.options.changes {
             let unused = if update.has_stayed() { change.old.clone() } else { Some(change.new.clone()) };
             if unused.as_deref().is_some_and(|version| state.is_version_in_use(version)) {
                 continue;

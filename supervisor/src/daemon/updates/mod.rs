@@ -10,7 +10,7 @@ mod undo;
 mod verdict;
 
 pub use images::FetchImages;
-pub use prepared::PreparedQuestion;
+pub use prepared::PreparedQuery;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -97,8 +97,8 @@ impl Worker for StageRunner {
                 stage: update.stage,
                 epoch: placed.epoch,
                 rolls_back: update.rolls_back(),
-                wait_s: update.wish.wait_s,
-                timeout_s: update.wish.timeout_s,
+                wait_s: update.options.wait_s,
+                timeout_s: update.options.timeout_s,
             })
         };
 
@@ -195,7 +195,7 @@ impl Updates {
             UpdateStage::Trying => Ok(self.judge(state, service, update, epoch).await),
             UpdateStage::Copying => self.go_back(state, service, update).await,
             UpdateStage::Swapping => {
-                let _no_start = self.restores.until_still(state, service).await?;
+                let _no_start = self.restores.wait_until_stopped(state, service).await?;
                 Ok(if self.restores.swap_staged(state, service, update.number).await? {
                     StageResult::Done
                 } else {
@@ -256,7 +256,7 @@ impl Updates {
         }
 
         let found = self.containers.shared.lock();
-        let has_loose_data = found.container(service).is_some_and(|seen| !seen.found.unkept.is_empty());
+        let has_loose_data = found.container(service).is_some_and(|seen| !seen.status.unkept.is_empty());
         has_loose_data.then_some(NoSnapshot::LooseData)
     }
 }

@@ -53,13 +53,13 @@ impl Worker for NightlyUpdater {
         let Some(app) = apps.into_iter().find(is_due) else { return Ok(()) };
         self.checked_on.insert(app.clone(), now.date());
 
-        let Err(because) = self.updates.update_unattended(&app).await else {
+        let Err(obstacle) = self.updates.update_unattended(&app).await else {
             self.missed_nights.remove(&app);
             return Ok(());
         };
         let nights = self.missed_nights.entry(app.clone()).or_default();
         *nights += 1;
-        self.updates.record_event(UpdateEvent::NightMissed { app, nights: *nights, because }).await;
+        self.updates.record_event(UpdateEvent::NightMissed { app, nights: *nights, obstacle }).await;
         Ok(())
     }
 
@@ -96,11 +96,11 @@ impl Updates {
         }
 
         let state = states.borrow();
-        let Some(wish) = state.nightly_update(app, offer.changes, unix_ms()) else { return Ok(()) };
+        let Some(options) = state.nightly_update(app, offer.changes, unix_ms()) else { return Ok(()) };
         if let Some(why) = self.without_snapshot(&state, app) {
             return Err(NightlyObstacle::NoRollback(why));
         }
-        self.order(app, UpdateOrder::Begin { wish }).await.map_err(|e| match e.refusal {
+        self.order(app, UpdateOrder::Begin { options }).await.map_err(|e| match e.refusal {
             Some(refusal) => NightlyObstacle::Refused(*refusal),
             None => NightlyObstacle::Failed { error: e.text },
         })?;
@@ -113,7 +113,7 @@ impl Updates {
         let after = states.borrow();
         match after.updates.get(app) {
             Some(update) if update.stage.end() == Some(UpdateEnd::Unchanged) => {
-                Err(NightlyObstacle::GivenUp(update.why.clone()))
+                Err(NightlyObstacle::GivenUp(update.causes.clone()))
             }
             _ => Ok(()),
         }

@@ -18,13 +18,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A query for the active radiator. The response is `None` once it could start these versions, or else says why not.
 #[derive(Debug, Serialize, Deserialize)]
-#[deprecated = "PreparedQuestion=>PreparedQuery"]
-pub struct PreparedQuestion {
+pub struct PreparedQuery {
     pub service: ServiceName,
     pub versions: BTreeMap<PartName, ImageVersion>,
 }
 
-impl MemberCall for PreparedQuestion {
+impl MemberCall for PreparedQuery {
     const NAME: &'static str = "update-images";
     type Response = Option<String>;
 }
@@ -35,7 +34,7 @@ impl Updates {
             let observed = self.containers.shared.lock();
             let seen = observed.container(service);
             !observed.is_engine_down()
-                && seen.is_some_and(|seen| seen.current && !seen.awaits_image && !seen.found.running)
+                && seen.is_some_and(|seen| seen.is_current && !seen.awaits_image && !seen.status.running)
         };
         if !seems_prepared() {
             return false;
@@ -74,7 +73,8 @@ impl Updates {
             let readiness = self.containers.shared.lock().service(service).readiness().cloned();
             if let Some(Readiness::Failed(error)) = readiness
                 && update.rolls_back()
-                && unready_since.get_or_insert_with(Instant::now).elapsed().as_secs() >= update.wish.timeout_s
+                && unready_since.get_or_insert_with(Instant::now).elapsed().as_secs()
+                    >= update.options.timeout_s
             {
                 return StageResult::Failed(UpdateCause::Failed { error: error.text }.into());
             }
@@ -82,7 +82,7 @@ impl Updates {
         }
     }
 
-    pub async fn why_unprepared(&self, query: &PreparedQuestion) -> Option<String> {
+    pub async fn why_unprepared(&self, query: &PreparedQuery) -> Option<String> {
         let service = &query.service;
         let state = self.containers.node.state().borrow();
         let is_known = query.versions.iter().all(|(part, wanted)| {

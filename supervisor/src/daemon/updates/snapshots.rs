@@ -11,7 +11,7 @@ use thermidor_model::update_cause::UpdateCause;
 use thermidor_model::{Command, NodeId, ServiceName, SnapshotName, State, VolumeName};
 use thermidor_radiator::command_support::propose_command;
 use thermidor_radiator::images::image_versions::fetch_other_image;
-use thermidor_radiator::volumes::snapshots::ask_radiator;
+use thermidor_radiator::volumes::snapshots::call_radiator;
 use thermidor_radiator::volumes::write_back;
 use thermidor_volume::control::VolumeControl;
 use thermidor_volume::snapshot::SnapshotView;
@@ -58,7 +58,7 @@ impl Updates {
         volume: &VolumeName,
         order: SnapshotCommand,
     ) -> anyhow::Result<Vec<SnapshotView>> {
-        Ok(ask_radiator(&self.containers.node, on, volume, order).await?.snapshots)
+        Ok(call_radiator(&self.containers.node, on, volume, order).await?.snapshots)
     }
 
     /// Returns a snapshot on a radiator, or `None` if it is not there. Fails if the snapshot was given up.
@@ -91,7 +91,7 @@ impl Updates {
             self.restores.tidy_set_aside(state, service).await?;
         }
 
-        let _no_start = self.restores.until_still(state, service).await?;
+        let _no_start = self.restores.wait_until_stopped(state, service).await?;
         if update.keeps_data {
             return Ok(StageResult::Done);
         }
@@ -156,7 +156,7 @@ impl Updates {
         service: &ServiceName,
         update: &Update,
     ) -> anyhow::Result<StageResult> {
-        if update.undo.is_asked {
+        if update.undo.is_requested {
             for image in update.old_images() {
                 fetch_other_image(&self.containers, service, image)
                     .await
@@ -164,7 +164,7 @@ impl Updates {
             }
         }
 
-        let has_backup = update.undo.is_asked && update.undo.backup.is_some();
+        let has_backup = update.undo.is_requested && update.undo.backup.is_some();
         match self.copy_back(state, service, update).await {
             Err(reason) if has_backup || reason.is::<SnapshotGone>() => {
                 self.restores.tidy_set_aside(state, service).await?;
@@ -186,9 +186,9 @@ impl Updates {
         let me = self.containers.node.id();
         let volumes: Vec<&VolumeName> = state.volumes_of(service).map(|(volume, _)| volume).collect();
 
-        let no_start = self.restores.until_still(state, service).await?;
+        let no_start = self.restores.wait_until_stopped(state, service).await?;
         // A client may have come between the verdict and the stop.
-        if !update.undo.is_asked && self.may_discard_writes(service) {
+        if !update.undo.is_requested && self.may_discard_writes(service) {
             return Ok(StageResult::Failed(UpdateCause::ClientsHaveWritten.into()));
         }
 
@@ -235,7 +235,7 @@ impl Updates {
             }
 
             is_elsewhere = true;
-            match propose_command(node, Command::Wish { service: service.clone(), to }).await {
+            match propose_command(node, Command::RequestMove { service: service.clone(), to }).await {
                 Ok(_) => tokio::time::sleep(MOVE_TIMEOUT).await,
                 Err(e) => warn!(%service, "can't move it to its snapshot on {}: {e}", state.name_of(to)),
             }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use thermidor_host::clock::{boottime_ns, unix_ms};
 use thermidor_model::app_start::PartState;
 use thermidor_model::telemetry::CRASHES_MAX;
-use thermidor_model::update::{StageResult, Update, UpdateOrder, UpdateWish};
+use thermidor_model::update::{StageResult, Update, UpdateOptions, UpdateOrder};
 use thermidor_model::update_cause::UpdateCause;
 use thermidor_model::{Command, ServiceName, State};
 use thermidor_radiator::health::site_errors::fault_at_backend;
@@ -52,7 +52,7 @@ struct Judge {
 
 impl Judge {
     /// `passed` is the time since the switch.
-    fn new(wish: &UpdateWish, passed: Duration) -> Self {
+    fn new(wish: &UpdateOptions, passed: Duration) -> Self {
         let timeout = Duration::from_secs(wish.timeout_s);
         let timeout = timeout.saturating_sub(passed).max(TAKEOVER_TIMEOUT_MIN.min(timeout));
         let wait = Duration::from_secs(wish.wait_s);
@@ -119,7 +119,7 @@ impl Updates {
         epoch: u64,
     ) -> StageResult {
         let passed = Duration::from_millis(unix_ms().saturating_sub(update.since_ms));
-        let mut judge = Judge::new(&update.wish, passed);
+        let mut judge = Judge::new(&update.options, passed);
         let began = Instant::now();
         let paused_time = || self.containers.shared.lock().service(service).paused_time(boottime_ns());
         let paused_before = paused_time();
@@ -222,18 +222,18 @@ impl Updates {
         if let Some(reason) = observed.engine_error() {
             return Err(Wellness::Unseen(reason.to_owned()));
         }
-        if observed.container(service).is_some_and(|seen| seen.awaits_image && seen.found.running) {
+        if observed.container(service).is_some_and(|seen| seen.awaits_image && seen.status.running) {
             return Err(Wellness::Unseen(
                 "the old version runs until this radiator has the new image".into(),
             ));
         }
 
-        let seen = observed.container(service).filter(|seen| seen.current && !seen.awaits_image);
+        let seen = observed.container(service).filter(|seen| seen.is_current && !seen.awaits_image);
         // The new version may have completed before a move.
         if let Some(seen) = seen
             && state.completed_services.contains(service)
         {
-            return Ok(seen.found.clone());
+            return Ok(seen.status.clone());
         }
 
         let instance = observed.instance(service, Instant::now()).filter(|instance| instance.epoch == epoch);
@@ -242,16 +242,16 @@ impl Updates {
             return Err(Wellness::Unwell(reason.map_or("it has not started", |it| &it.text).to_owned()));
         };
 
-        let is_well = if seen.found.parts.is_empty() {
+        let is_well = if seen.status.parts.is_empty() {
             let is_job = state.declared_service(service).is_some_and(|spec| !spec.restart);
-            let has_completed = is_job && instance.ended_by_itself && seen.found.exit_code == Some(0);
+            let has_completed = is_job && instance.ended_by_itself && seen.status.exit_code == Some(0);
             let passes_probe = observed.service(service).probe().is_none() || instance.healthy == Some(true);
-            has_completed || (instance.running && passes_probe && seen.found.healthy != Some(false))
+            has_completed || (instance.running && passes_probe && seen.status.healthy != Some(false))
         } else {
             instance.healthy == Some(true)
         };
         if is_well {
-            return Ok(seen.found.clone());
+            return Ok(seen.status.clone());
         }
 
         let reason =
@@ -279,7 +279,7 @@ mod tests {
 
     /// The second of the verdict and whether it is good, with 60 s to wait and 600 s to become healthy.
     fn verdict(passed_s: u64, seen: impl Fn(u64) -> Wellness) -> (u64, bool) {
-        let wish = UpdateWish { changes: Default::default(), wait_s: 60, timeout_s: 600 };
+        let wish = UpdateOptions { changes: Default::default(), wait_s: 60, timeout_s: 600 };
         let mut judge = Judge::new(&wish, Duration::from_secs(passed_s));
         let at = |s| Some((s, judge.verdict(seen(s), Duration::from_secs(s))? == StageResult::Done));
         (0..1000).find_map(at).unwrap()
@@ -329,7 +329,7 @@ mod tests {
 
     #[test]
     fn what_cannot_be_watched_does_not_go_back() {
-        let wish = UpdateWish { changes: Default::default(), wait_s: 60, timeout_s: 600 };
+        let wish = UpdateOptions { changes: Default::default(), wait_s: 60, timeout_s: 600 };
         let mut judge = Judge::new(&wish, Duration::ZERO);
         let mut at = |s| judge.verdict(Wellness::Unseen("no engine".into()), Duration::from_secs(s));
         assert_eq!(at(659), None);

@@ -16,7 +16,7 @@ use thermidor_api::upgrade::{
     Installation, InstallationStage, NO_ANSWER, Obstacle, Phase, Release, Software, UpgradeStep,
     ensure_not_switching,
 };
-use thermidor_api::{CommandError, EncodedAnswer};
+use thermidor_api::{CommandError, EncodedResponse};
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::durable_file::{make_dir, remove_if_there, sync_dir};
 use thermidor_host::paths::{Paths, this_program};
@@ -58,7 +58,7 @@ impl Body for UpgradeCall {
 impl MemberCall for UpgradeCall {
     const NAME: &'static str = "upgrade";
     /// Each step names the type that its response is decoded to.
-    type Response = EncodedAnswer;
+    type Response = EncodedResponse;
 }
 
 /// How much of a package is sent at once.
@@ -104,7 +104,7 @@ pub async fn forward(
     node: &Node,
     radiator: Option<RadiatorName>,
     step: UpgradeStep,
-) -> Result<EncodedAnswer, CommandError> {
+) -> Result<EncodedResponse, CommandError> {
     let to = match radiator {
         Some(name) => member(&node.state().borrow(), &name)?,
         None => node.id(),
@@ -112,7 +112,7 @@ pub async fn forward(
     send(node, to, step).await
 }
 
-async fn send(node: &Node, to: NodeId, step: UpgradeStep) -> Result<EncodedAnswer, CommandError> {
+async fn send(node: &Node, to: NodeId, step: UpgradeStep) -> Result<EncodedResponse, CommandError> {
     let part = match &step {
         UpgradeStep::Receive { file, offset, .. } => read_part(file, *offset)
             .map_err(|e| CommandError::new(format!("can't read {}: {e}", file.display())))?,
@@ -153,12 +153,11 @@ impl Upgrades {
     }
 
     /// Handles a step that a member has sent.
-    #[deprecated = "answer=>handle"]
-    pub async fn answer(
+    pub async fn handle(
         &self,
         from: NodeId,
         UpgradeCall { step, part }: UpgradeCall,
-    ) -> Result<EncodedAnswer> {
+    ) -> Result<EncodedResponse> {
         let role = self.node.state().borrow().members.get(&from).map(|member| member.role);
         // A package runs as root, so only a radiator may send one to another member.
         ensure!(
@@ -212,7 +211,7 @@ impl Upgrades {
     /// member at each of its steps, so that loop need not poll.
     fn read_record(&self) -> Result<Option<SwitchRecord>> {
         let record = SwitchRecord::read(&self.paths)?;
-        self.leader.note_upgrade(record.as_ref().is_some_and(SwitchRecord::disarms_tie_breaker));
+        self.leader.set_upgrading(record.as_ref().is_some_and(SwitchRecord::disarms_tie_breaker));
         Ok(record)
     }
 
@@ -256,7 +255,7 @@ impl Upgrades {
         };
 
         let release = record.progress.release.to_string();
-        propose_command(&self.node, Command::NoteUpgrade { node: self.node.id(), release, error }).await?;
+        propose_command(&self.node, Command::RecordUpgrade { node: self.node.id(), release, error }).await?;
 
         // The next program may have been staged meanwhile.
         if SwitchRecord::read(&self.paths)?.as_ref() == Some(&record) {
@@ -382,7 +381,12 @@ fn receive(paths: &Paths, offset: u64, part: &[u8]) -> Result<u64> {
 }
 
 /// Checks the received package, and records that it is to be installed.
-fn order_installation(paths: &Paths, hash: &str, patience_s: u64, left_out: BTreeSet<String>) -> Result<()> {
+fn order_installation(
+    paths: &Paths,
+    hash: &str,
+    stop_timeout_s: u64,
+    left_out: BTreeSet<String>,
+) -> Result<()> {
     ensure_no_installation(paths)?;
     let package =
         PackageFile::read(&record::new_package(paths)).context("the package did not arrive whole")?;
@@ -392,5 +396,5 @@ fn order_installation(paths: &Paths, hash: &str, patience_s: u64, left_out: BTre
 
     File::open(&package.path)?.sync_all()?;
     sync_dir(&paths.data)?;
-    InstallOrder { version: package.version, patience_s, left_out }.write(paths)
+    InstallOrder { version: package.version, stop_timeout_s, left_out }.write(paths)
 }

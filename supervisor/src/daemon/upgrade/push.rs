@@ -4,7 +4,7 @@ use super::{Upgrades, send};
 use anyhow::{Result, ensure};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
-use thermidor_api::Ask;
+use thermidor_api::TypedRequest;
 use thermidor_api::upgrade::{Inspect, Install, Receive, UpgradeStep};
 use thermidor_machine::upgrade::dpkg::{self, PackageFile};
 use thermidor_machine::upgrade::{record, staging};
@@ -77,7 +77,7 @@ impl Worker for PackagePusher {
         let older = if is_leader {
             node.older_members()
         } else {
-            self.leader.ask_view().await.map(|it| it.older).unwrap_or_default()
+            self.leader.query_view().await.map(|it| it.older).unwrap_or_default()
         };
         for member in older {
             self.push_if_due(member).await;
@@ -87,7 +87,11 @@ impl Worker for PackagePusher {
 }
 
 impl Upgrades {
-    async fn request<A: Ask<Table = UpgradeStep>>(&self, member: NodeId, step: A) -> Result<A::Response> {
+    async fn request<A: TypedRequest<Table = UpgradeStep>>(
+        &self,
+        member: NodeId,
+        step: A,
+    ) -> Result<A::Response> {
         Ok(send(&self.node, member, step.into_table()).await?.decode::<A>()?)
     }
 
@@ -135,7 +139,7 @@ impl Upgrades {
         }
         let install = Install {
             hash: package.hash.clone(),
-            patience_s: staging::PATIENCE_S,
+            patience_s: staging::STOP_TIMEOUT_S,
             left_out: BTreeSet::new(),
         };
         self.request(member, install).await

@@ -9,7 +9,7 @@ use std::time::Duration;
 use thermidor_api::format::listed;
 use thermidor_api::status::HomeStatus;
 use thermidor_api::verdict::Verdict;
-use thermidor_api::{CommandError, EncodedAnswer, Request};
+use thermidor_api::{CommandError, EncodedResponse, Request};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
 use thermidor_host::threads::blocking;
@@ -47,7 +47,7 @@ pub async fn pass(upgrades: &Upgrades, engine: &Engine, is_on_trial: bool) -> Re
     if is_on_trial {
         info!("version {} is on trial: waiting for the other members", node.version());
         node.set_ready_to_begin();
-        node.begun().await;
+        node.wait_until_begun().await;
         info!("the home has begun with this version");
         // This program must be kept before it has written much of the log.
         upgrades.wake.notify_one();
@@ -132,8 +132,7 @@ async fn stop_containers(engine: &Engine) -> Result<(), EngineError> {
 }
 
 /// Handles a request of the command line during the trial. Only upgrades and `status` work.
-#[deprecated = "answer=>handle"]
-pub async fn answer(node: &Node, request: Request) -> Result<EncodedAnswer, CommandError> {
+pub async fn handle(node: &Node, request: Request) -> Result<EncodedResponse, CommandError> {
     match request {
         Request::Upgrade { radiator, step } => forward(node, radiator, step).await,
         Request::Status(reply) => {

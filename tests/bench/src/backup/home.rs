@@ -66,9 +66,9 @@ async fn take_step(orders: &HomeOrders) -> Result<()> {
     let kit = vault::bobs_kit()?;
     let is_place = orders.to.starts_with('/');
     let (server, forwarder);
-    let at = if is_place {
+    let address = if is_place {
         server = open_place(orders, &kit).await?;
-        server.at()
+        server.address()
     } else {
         forwarder = vault::forwarder(orders.to.parse()?).await?;
         forwarder.at()
@@ -80,7 +80,7 @@ async fn take_step(orders: &HomeOrders) -> Result<()> {
     let restic = Restic::find(settings).await?;
     let job = VaultJob {
         restic: &restic,
-        at,
+        address,
         kit: &kit,
         home: HomeName::new(BOB)?,
         generation: GENERATION,
@@ -156,7 +156,7 @@ fn read_record(file: &Path) -> Result<BackupRecord> {
 /// Fails unless the record is that of a proved backup.
 fn write_record(file: &Path, record: &BackupRecord) -> Result<()> {
     if let Some(failure) = &record.failure {
-        bail!("the backup failed: {}", failure.why);
+        bail!("the backup failed: {}", failure.error);
     }
     ensure!(record.made.is_some() && record.made <= record.proven, "the backup was not proved");
     Ok(std::fs::write(file, serde_json::to_vec(record)?)?)
@@ -166,7 +166,7 @@ fn write_record(file: &Path, record: &BackupRecord) -> Result<()> {
 pub(crate) async fn restore(job: &VaultJob<'_>, target: &Path, cache: &Path) -> Result<()> {
     let repository = job.repository(None)?;
     let snapshots = job.restic.snapshots(&repository).await?;
-    let stream = TcpStream::connect(job.at).await?;
+    let stream = TcpStream::connect(job.address).await?;
     let mut client = VaultClient::handshake(stream, job.home.clone(), job.vault.clone(), PATIENCE).await?;
     if !client.unsigned_snapshots(&repository.folder, &job.kit.signer()?.public()).await?.is_empty() {
         bail!("a snapshot is incomplete");

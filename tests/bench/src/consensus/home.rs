@@ -153,7 +153,7 @@ impl RaftHome {
     /// The state that a member has applied.
     fn state(&self, index: usize) -> Result<State> {
         let member = &self.members[index];
-        let asked = client::ask(&member.paths, request::State);
+        let asked = client::call(&member.paths, request::State);
         asked.with_context(|| format!("ask {} for its state", member.name))
     }
 

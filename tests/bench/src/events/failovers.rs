@@ -140,5 +140,5 @@ fn has_other_active(home: &EventHome) -> Result<bool> {
 
 /// Unlike the status, this does not wait for a leader that may be cut off.
 fn state(home: &EventHome) -> Result<State> {
-    Ok(client::ask(&home.third()?.paths()?, request::State)?)
+    Ok(client::call(&home.third()?.paths()?, request::State)?)
 }

@@ -107,5 +107,5 @@ async fn guard_holds_lease(run: &Path) -> bool {
     let Ok(mut guard) = GuardClient::connect(run).await else { return false };
     let Ok(GuardReply::Status(status)) = guard.call(&Call::Status).await else { return false };
     status.answered_ago_ms.is_some()
-        && status.leases.iter().any(|lease| lease.name == SERVICE && lease.left_ms > 0)
+        && status.leases.iter().any(|lease| lease.name == SERVICE && lease.remaining_ms > 0)
 }

@@ -119,7 +119,7 @@ fn count_next_round(home: &Home, step: &str) -> Result<CountedWrites> {
 
 fn last_round(home: &Home) -> Result<ProbeReport> {
     let paths = home.lab.radiator(home.current_radiator())?.paths()?;
-    let status = client::ask(&paths, request::Status).context("ask for the status")?;
+    let status = client::call(&paths, request::Status).context("ask for the status")?;
     let mail = status.services.into_iter().find(|service| service.name == MAIL);
     mail.and_then(|mail| mail.probe).context("mail was never probed")
 }

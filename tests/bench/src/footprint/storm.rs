@@ -87,7 +87,7 @@ fn epochs(home: &RecordHome) -> Result<u64> {
     let mut most = None;
     for radiator in home.home.lab.radiators() {
         let paths = Paths { data: radiator.dir().join("data"), run: radiator.dir().join("run") };
-        let state: State = client::ask(&paths, request::State)
+        let state: State = client::call(&paths, request::State)
             .with_context(|| format!("ask {} for its state", radiator.name()))?;
         let epoch = state.services.get(&service).context("the service is declared")?.epoch;
         most = most.max(Some(epoch + state.address.epoch));

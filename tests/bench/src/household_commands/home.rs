@@ -121,7 +121,7 @@ impl GrowingHome {
                 remove: false,
                 reopen: false,
             };
-            client::ask(&paths, account).with_context(|| format!("add account {number}"))?;
+            client::call(&paths, account).with_context(|| format!("add account {number}"))?;
         }
         Ok(())
     }

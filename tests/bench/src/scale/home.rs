@@ -213,7 +213,7 @@ pub fn record_events(seat: &Radiator, entries: u32) -> Result<()> {
     })??;
     let what = "the first radiator to have all events";
     Ok(until(ENTRY_MAX, what, || {
-        let state = client::ask(&paths, request::State);
+        let state = client::call(&paths, request::State);
         Ok(state.is_ok_and(|state| state.next_event > u64::from(entries)).then_some(()))
     })?)
 }

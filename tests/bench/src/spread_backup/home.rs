@@ -106,7 +106,7 @@ async fn take_step(SpreadOrders { step, state, files, vaults }: &SpreadOrders) -
     let job = VaultJob {
         is_place: false,
         restic: &restic,
-        at,
+        address: at,
         kit: &kit,
         home,
         generation: GENERATION,
@@ -137,7 +137,7 @@ async fn take_step(SpreadOrders { step, state, files, vaults }: &SpreadOrders) -
         None => backup.await,
     };
     match (record.failure, record.spread.filter(|spread| spread.needs_filling())) {
-        (Some(failure), _) => bail!("the backup failed: {}", failure.why),
+        (Some(failure), _) => bail!("the backup failed: {}", failure.error),
         (_, Some(spread)) => bail!("a friend lacks shares: {spread:?}"),
         _ => Ok(()),
     }

@@ -68,7 +68,12 @@ struct ProcessArguments {
 
 /// Passes follow one another at once, with this interval between two extents.
 fn endless_pace(interval_ms: u64) -> Pace {
-    Pace { pass_every_ms: 1, interval_min_ms: interval_ms, interval_max_ms: interval_ms, ..Pace::default() }
+    Pace {
+        pass_interval_ms: 1,
+        interval_min_ms: interval_ms,
+        interval_max_ms: interval_ms,
+        ..Pace::default()
+    }
 }
 
 /// Runs as a volume process, like `thermidor volume`. Must be called before any thread starts.
@@ -98,7 +103,7 @@ pub fn run_replica(orders: &str) -> Result<()> {
         replica_timeout: Duration::from_millis(REPLICA_TIMEOUT_MS),
         lease: Duration::from_millis(thermidor_model::timing::Timing::default().lease_ms),
         pace: scrub_interval_ms.map_or_else(Pace::default, endless_pace),
-        trim_every: Duration::from_secs(24 * 3600),
+        trim_interval: Duration::from_secs(24 * 3600),
     };
     std::fs::create_dir_all(&options.dir)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;

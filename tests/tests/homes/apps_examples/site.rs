@@ -24,8 +24,8 @@ pub fn write_project(home: &Home) -> Result<()> {
 /// fail for no other reason.
 fn undisturbed(home: &Home, request: impl Fn() -> Result<String>) -> Result<String> {
     let epochs = || -> Result<_> {
-        let state =
-            client::ask(&home.lab.radiator("salon")?.paths()?, State).map_err(|e| anyhow::anyhow!(e.text))?;
+        let state = client::call(&home.lab.radiator("salon")?.paths()?, State)
+            .map_err(|e| anyhow::anyhow!(e.text))?;
         Ok([state.address.epoch, state.services["web"].epoch, state.services["page"].epoch])
     };
     let before = epochs()?;

@@ -68,7 +68,7 @@ pub struct Instance {
 
 impl Instance {
     pub fn on(radiator: &Radiator) -> Result<Self> {
-        let state = client::ask(&radiator.paths()?, request::State)?;
+        let state = client::call(&radiator.paths()?, request::State)?;
         let volume = state.volumes.values().find(|it| it.service.as_str() == APP).context("its volume")?;
         Ok(Self {
             processes: processes(radiator),

@@ -79,7 +79,7 @@ pub fn edit(home: &Home, old: &str, new: &str) -> Result<String> {
 pub fn verdict(home: &Home, what: &str, is_so: impl Fn(&Verdict) -> bool) -> Result<Verdict> {
     let began = Instant::now();
     loop {
-        match client::ask(&home.lab.radiator("salon")?.paths()?, request::Status).map(|it| it.verdict) {
+        match client::call(&home.lab.radiator("salon")?.paths()?, request::Status).map(|it| it.verdict) {
             Ok(Some(verdict)) if is_so(&verdict) => return Ok(verdict),
             last => ensure!(began.elapsed() < PATIENCE, "waiting for {what}: {}", serde_json::json!(last)),
         }

@@ -78,7 +78,7 @@ async fn assert_heals(bob: &Circle, steps: impl Iterator<Item = &Files>, record:
         next.back_up().await;
         assert_eq!(next.prune().await, None);
         assert_eq!(
-            (next.spread().bears, next.spread().needs_filling(), next.named().len()),
+            (next.spread().tolerable_losses, next.spread().needs_filling(), next.named().len()),
             (Some(2), false, 0)
         );
         assert_eq!(next.stored("alpes", "keys").len(), 1);

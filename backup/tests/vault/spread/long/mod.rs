@@ -17,9 +17,9 @@ async fn three_friends_are_replaced_at_once_from_the_shares_of_the_former_ones()
         bob.add_friend(name).await;
     }
     bob.spread_over(&["bois", "plaine", "dune", "port", "mont"]);
-    assert_eq!(bob.spread().bears, Some(-1));
+    assert_eq!(bob.spread().tolerable_losses, Some(-1));
     bob.fill().await;
-    assert_eq!((bob.spread().bears, bob.spread().needs_filling()), (Some(2), false));
+    assert_eq!((bob.spread().tolerable_losses, bob.spread().needs_filling()), (Some(2), false));
     bob.only(&new);
     bob.assert_restores().await;
 }
@@ -50,19 +50,22 @@ async fn one_full_friend_is_left_out_and_two_use_up_the_quota() {
     let mut bob = Circle::new().await;
     bob.lend("port", 100_000);
     bob.back_up().await;
-    let trouble = bob.holder("port").trouble.clone().unwrap();
+    let trouble = bob.holder("port").failure.clone().unwrap();
     assert!(
-        trouble.passes == FailureEnds::ByAPerson && trouble.why.starts_with("has no room left"),
+        trouble.ends == FailureEnds::ByAPerson && trouble.error.starts_with("has no room left"),
         "{trouble:?}"
     );
-    assert_eq!((bob.spread().bears, bob.stored("port", "snapshots").len()), (Some(1), 0));
+    assert_eq!((bob.spread().tolerable_losses, bob.stored("port", "snapshots").len()), (Some(1), 0));
     bob.lend("lac", 200_000);
     bob.photo("second", 2, 400_000);
     bob.try_backup().await.unwrap();
     assert!(bob.record.failure.as_ref().unwrap().quota_used, "{:?}", bob.record.failure);
     FIVE.iter().for_each(|friend| bob.lend(friend, 1 << 30));
     bob.back_up().await;
-    assert_eq!((bob.spread().bears, bob.spread().needs_filling(), bob.named().len()), (Some(2), false, 0));
+    assert_eq!(
+        (bob.spread().tolerable_losses, bob.spread().needs_filling(), bob.named().len()),
+        (Some(2), false, 0)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -92,8 +95,8 @@ async fn a_pack_that_three_friends_have_lost_is_reported_and_a_repair_sends_it_a
     }
     let why = bob.try_backup().await.unwrap();
     assert!(why.contains("`thermidor backup repair photos --at spread`"), "{why}");
-    assert_eq!((bob.spread().bears, bob.named()), (Some(-1), vec!["alpes", "lac", "plaine"]));
+    assert_eq!((bob.spread().tolerable_losses, bob.named()), (Some(-1), vec!["alpes", "lac", "plaine"]));
     assert_eq!(bob.repair().await, None);
-    assert_eq!((bob.spread().bears, bob.spread().needs_filling()), (Some(2), false));
+    assert_eq!((bob.spread().tolerable_losses, bob.spread().needs_filling()), (Some(2), false));
     bob.assert_restores().await;
 }

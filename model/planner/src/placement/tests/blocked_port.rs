@@ -1,7 +1,7 @@
 //! Radiators on which another program has the port of a service.
 
 use super::fixture::*;
-use crate::placement::{Action, MoveObstacle, PORT_BLOCKED_MAX_MS, move_obstacle, plan};
+use crate::placement::{Action, MoveObstacle, PORT_BLOCKED_TIMEOUT_MS, move_obstacle, plan};
 use thermidor_model::placement::{Compulsion, Hindrance, StopReason};
 use thermidor_model::state::Off;
 use thermidor_model::{Command, NodeId};
@@ -38,7 +38,7 @@ fn a_service_leaves_a_blocked_port_only_once_that_has_lasted() {
     let mut home = Home::running_in(SALON);
     let before = epochs(&home);
     block(&mut home, &[SALON]);
-    home.run(PORT_BLOCKED_MAX_MS - 100);
+    home.run(PORT_BLOCKED_TIMEOUT_MS - 100);
     assert_eq!(epochs(&home), before);
     assert_eq!(home.commands(), vec![], "the ingress may be restarting");
 
@@ -69,18 +69,18 @@ fn with_the_port_blocked_everywhere_a_service_moves_only_if_it_must() {
     let before = epochs(&home);
     block(&mut home, &[SALON, BUREAU, CAVE]);
     home.demand_w.insert(BUREAU, 250.0);
-    home.run(2 * PORT_BLOCKED_MAX_MS);
+    home.run(2 * PORT_BLOCKED_TIMEOUT_MS);
 
     // Bureau's daemon has restarted, and counts from the beginning.
     block(&mut home, &[BUREAU]);
-    home.run(2 * PORT_BLOCKED_MAX_MS);
+    home.run(2 * PORT_BLOCKED_TIMEOUT_MS);
     assert_eq!(epochs(&home), before);
     let stays =
         "mail stays on salon: port 25 is not open on salon: exim4 uses it; no other radiator is better";
     assert_eq!(home.sentence(), stays);
 
     home.apply(Command::Off { node: SALON, off: Off { until_ms: None, power_off: false } });
-    home.run(3 * PORT_BLOCKED_MAX_MS);
+    home.run(3 * PORT_BLOCKED_TIMEOUT_MS);
     assert_eq!((home.active(), epochs(&home).0), (Some(BUREAU), before.0 + 1));
 }
 
@@ -95,11 +95,11 @@ fn the_address_goes_to_an_open_port_if_the_service_cannot() {
     assert_eq!(home.state.address.holder, Some(BUREAU));
 
     block(&mut home, &[BUREAU]);
-    home.run(2 * PORT_BLOCKED_MAX_MS);
+    home.run(2 * PORT_BLOCKED_TIMEOUT_MS);
     assert_eq!((home.active(), home.state.address.holder), (Some(BUREAU), Some(SALON)));
 
     let settled = epochs(&home);
-    home.run(2 * PORT_BLOCKED_MAX_MS);
+    home.run(2 * PORT_BLOCKED_TIMEOUT_MS);
     assert_eq!(epochs(&home), settled);
 
     home.blocked_since_ms.clear();
@@ -114,9 +114,9 @@ fn a_move_to_a_blocked_port_waits_and_is_then_refused() {
     block(&mut home, &[BUREAU]);
     assert!(matches!(obstacle(&home), Some(MoveObstacle::Passing { .. })));
 
-    home.apply(Command::Wish { service: mail(), to: BUREAU });
-    home.run(PORT_BLOCKED_MAX_MS + 1_000);
-    assert_eq!((home.active(), home.state.services[&mail()].wish), (Some(SALON), None));
+    home.apply(Command::RequestMove { service: mail(), to: BUREAU });
+    home.run(PORT_BLOCKED_TIMEOUT_MS + 1_000);
+    assert_eq!((home.active(), home.state.services[&mail()].requested_move), (Some(SALON), None));
     assert!(matches!(obstacle(&home), Some(MoveObstacle::Lasting { why, .. }) if why.contains("exim4")));
 }
 
@@ -135,7 +135,7 @@ fn a_port_that_is_blocked_only_on_the_holder_moves_the_address_and_no_service() 
 
     let services = home.state.services.clone();
     home.blocked_since_ms.insert((SALON, web), home.now_ms);
-    home.run(3 * PORT_BLOCKED_MAX_MS);
+    home.run(3 * PORT_BLOCKED_TIMEOUT_MS);
     assert_eq!(home.state.address.holder, Some(BUREAU));
     assert_eq!(home.state.services, services);
 
@@ -161,7 +161,7 @@ fn an_app_that_waits_for_its_data_stays_beside_the_project_that_has_its_port() {
     home.declare(spec);
 
     block(&mut home, &[SALON]);
-    home.run(PORT_BLOCKED_MAX_MS + 3_000);
+    home.run(PORT_BLOCKED_TIMEOUT_MS + 3_000);
     assert_eq!(home.active(), Some(SALON));
     assert!(home.sentence().contains("`thermidor import mail` copies that"), "{}", home.sentence());
 }

@@ -1,7 +1,7 @@
 //! The disk with the only in-sync replica fails, on a radiator that works otherwise.
 
 use super::fixture::*;
-use crate::placement::UNREACHABLE_MAX_MS;
+use crate::placement::UNREACHABLE_TIMEOUT_MS;
 use thermidor_model::telemetry::LeaseState;
 use thermidor_model::{Command, Outcome, Proposal};
 
@@ -20,7 +20,7 @@ fn a_stop_is_recorded_when_the_last_copy_is_broken_so_that_an_older_replica_can_
     home.observe();
     home.observed.leases.insert(mail(), LeaseState::Ended);
 
-    home.observed.leading_ms = UNREACHABLE_MAX_MS - 1;
+    home.observed.leading_ms = UNREACHABLE_TIMEOUT_MS - 1;
     assert_eq!(home.commands(), vec![], "a fresh leader has not heard for long how it is");
 
     home.observed.leading_ms = 60_000;

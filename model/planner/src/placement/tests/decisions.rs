@@ -1,7 +1,7 @@
 //! One situation each, with the complete list of actions and the explanation.
 
 use super::fixture::*;
-use crate::placement::{AVOID_MS, FIRST_START_WAIT_MS, UNREACHABLE_MAX_MS, stop_for_promotion};
+use crate::placement::{AVOID_MS, FIRST_START_WAIT_MS, UNREACHABLE_TIMEOUT_MS, stop_for_promotion};
 use std::collections::BTreeSet;
 use thermidor_model::command::ActivationReason;
 use thermidor_model::placement::{Compulsion, Fault, Gain, Hindrance, StartReason, StopReason, Unwelcome};
@@ -253,12 +253,12 @@ fn a_stop_is_recorded_when_the_last_in_sync_radiator_stays_silent_so_that_an_old
     let volume = maildir();
     home.unplug_salon();
     home.state.volumes.get_mut(&volume).unwrap().in_sync = [SALON].into();
-    home.observed.silent_ms.insert(SALON, UNREACHABLE_MAX_MS - 1);
+    home.observed.silent_ms.insert(SALON, UNREACHABLE_TIMEOUT_MS - 1);
     home.observed.leading_ms = 60_000;
 
     let stop = |home: &Home| stop_for_promotion(&home.state, &home.observed, &volume, BUREAU);
     assert_eq!(stop(&home), None, "it may come back at any moment");
-    home.observed.silent_ms.insert(SALON, UNREACHABLE_MAX_MS);
+    home.observed.silent_ms.insert(SALON, UNREACHABLE_TIMEOUT_MS);
     home.observed.leading_ms = 5_000;
     assert_eq!(stop(&home), None, "a fresh leader has not heard for long who is there");
     home.observed.leading_ms = 60_000;
@@ -394,7 +394,7 @@ fn a_crashing_service_moves_or_is_reported() {
 #[test]
 fn a_requested_move_is_carried_out_postponed_or_given_up() {
     let mut home = Home::running_in(SALON);
-    home.apply(Command::Wish { service: mail(), to: CAVE });
+    home.apply(Command::RequestMove { service: mail(), to: CAVE });
     let reason = "mail moves from salon to cave, as requested";
     assert_eq!(home.commands(), vec![home.stop(CAVE, StopReason::Requested)]);
     assert_eq!(home.sentence(), reason);
@@ -408,7 +408,7 @@ fn a_requested_move_is_carried_out_postponed_or_given_up() {
     home.observe();
     let why = "mail can't move to cave: no such image";
     let hindrance = Hindrance::ImageFailed { error: "no such image".into() };
-    let forget = Command::ForgetWish { service: mail(), to: CAVE, why: Some(hindrance.clone()) };
+    let forget = Command::ForgetMoveRequest { service: mail(), to: CAVE, hindrance: Some(hindrance.clone()) };
     assert_eq!(home.commands(), vec![forget.clone()]);
     assert_eq!(home.sentence(), why);
 
@@ -425,7 +425,7 @@ fn a_requested_move_is_carried_out_postponed_or_given_up() {
 #[test]
 fn a_service_whose_requested_move_failed_after_the_stop_starts_on_the_best_radiator() {
     let mut home = Home::running_in(SALON);
-    home.apply(Command::Wish { service: mail(), to: CAVE });
+    home.apply(Command::RequestMove { service: mail(), to: CAVE });
     let stop = home.commands().remove(0);
     home.apply(stop);
     home.release_address();
@@ -437,8 +437,8 @@ fn a_service_whose_requested_move_failed_after_the_stop_starts_on_the_best_radia
     assert_eq!(home.sentence(), reason);
 
     home.observed.silent_ms.insert(CAVE, 1_500);
-    let why = Some(Hindrance::NoReport);
-    let forget = Command::ForgetWish { service: mail(), to: CAVE, why };
+    let hindrance = Some(Hindrance::NoReport);
+    let forget = Command::ForgetMoveRequest { service: mail(), to: CAVE, hindrance };
     let start = home.activate(SALON, ActivationReason::Planned, StartReason::Placed { wanted_w: Some(100) });
     assert_eq!(home.commands(), vec![forget, start]);
 }

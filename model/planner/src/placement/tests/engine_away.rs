@@ -2,7 +2,7 @@
 
 use super::fixture::*;
 use thermidor_model::placement::{Compulsion, StopReason};
-use thermidor_model::telemetry::{ENGINE_AWAY_MAX_MS, Readiness};
+use thermidor_model::telemetry::{ENGINE_AWAY_TIMEOUT_MS, Readiness};
 
 #[test]
 fn a_service_leaves_a_radiator_whose_engine_has_stopped_unless_its_container_still_runs() {
@@ -43,11 +43,11 @@ fn a_service_leaves_a_radiator_whose_engine_has_stopped_unless_its_container_sti
 fn a_service_whose_container_still_runs_leaves_once_the_engine_has_been_away_for_long() {
     let mut home = Home::running_in(SALON);
     home.images.insert(SALON, Readiness::Failed("the container engine does not answer".into()));
-    home.engine_away_ms.insert(SALON, ENGINE_AWAY_MAX_MS - 1);
+    home.engine_away_ms.insert(SALON, ENGINE_AWAY_TIMEOUT_MS - 1);
     home.observe();
     assert_eq!(home.commands(), vec![], "an upgrade restarts it");
 
-    home.engine_away_ms.insert(SALON, ENGINE_AWAY_MAX_MS);
+    home.engine_away_ms.insert(SALON, ENGINE_AWAY_TIMEOUT_MS);
     home.observe();
     let reason = "mail leaves salon for bureau: the container engine on salon has not answered for 60 s";
     assert_eq!(home.commands(), vec![home.stop(BUREAU, StopReason::Forced(Compulsion::EngineAway))]);

@@ -4,7 +4,7 @@ use crate::placement::{Action, Now, Plan, plan};
 use crate::simulate::obedient::{healthy_report, replica_change};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::command::ActivationReason;
-use thermidor_model::folder_observation::FolderLook;
+use thermidor_model::folder_observation::FolderObservation;
 use thermidor_model::heat::HeatReport;
 use thermidor_model::name::HomeName;
 use thermidor_model::placement::{StartReason, StopReason};
@@ -103,7 +103,7 @@ pub struct Home {
     /// Services whose new image no radiator has.
     pub awaited_images: BTreeSet<ServiceName>,
     /// What radiators find in the folders that mail has under `host:`.
-    pub host_folders: BTreeMap<NodeId, BTreeMap<String, Option<FolderLook>>>,
+    pub host_folders: BTreeMap<NodeId, BTreeMap<String, Option<FolderObservation>>>,
     /// What keeps services on radiators.
     pub layer_ties: BTreeMap<(NodeId, ServiceName), thermidor_model::layer::LayerTie>,
     /// Radiators on which a service crashes at once, and how often it did.
@@ -239,13 +239,13 @@ impl Home {
         reason.ranks.into_iter().find(|r| r.node == node).unwrap().words
     }
 
-    pub fn activate(&self, to: NodeId, why: ActivationReason, reason: StartReason) -> Command {
+    pub fn activate(&self, to: NodeId, cause: ActivationReason, reason: StartReason) -> Command {
         Command::Activate {
             service: mail(),
             epoch_was: self.state.services[&mail()].epoch,
             to,
             sets: [(maildir(), self.state.volumes[&maildir()].set_version)].into(),
-            why,
+            cause,
             reason,
         }
     }
@@ -322,7 +322,7 @@ impl Home {
                 .filter(|((at, _), _)| *at == node)
                 .map(|((_, name), since_ms)| {
                     let blocked_ms = self.now_ms - since_ms;
-                    (name.clone(), BlockedPort { port: 25, why: "exim4 uses it".into(), blocked_ms })
+                    (name.clone(), BlockedPort { port: 25, error: "exim4 uses it".into(), blocked_ms })
                 })
                 .collect(),
             ..report

@@ -2,7 +2,7 @@
 
 use super::fixture::*;
 use thermidor_model::failure::Failure;
-use thermidor_model::folder_observation::{FolderLook, KnownFolder};
+use thermidor_model::folder_observation::{FolderObservation, KnownFolder};
 use thermidor_model::spec::{AppSpec, HomeSpec, MountSource, PartMount, PartSpec};
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::{NodeId, testing};
@@ -29,7 +29,7 @@ fn declared(app: AppSpec) -> Home {
 }
 
 /// Each of these radiators reports what it finds, and is ready as its daemon would be.
-fn run(home: &mut Home, summaries: &[(NodeId, FolderLook)]) {
+fn run(home: &mut Home, summaries: &[(NodeId, FolderObservation)]) {
     for node in [SALON, BUREAU, CAVE] {
         home.images.insert(node, Readiness::Preparing("not checked yet".into()));
     }
@@ -53,9 +53,9 @@ fn known(home: &Home) -> Option<&KnownFolder> {
 
 #[test]
 fn the_first_start_waits_for_the_radiator_with_the_disk_however_cold_the_others_are() {
-    let bare = FolderLook::default();
-    let strays = FolderLook::new("/", true);
-    let disk = FolderLook::new(USB, false);
+    let bare = FolderObservation::default();
+    let strays = FolderObservation::new("/", true);
+    let disk = FolderObservation::new(USB, false);
     let mut home = declared(mounting(USB, false));
     home.demand_w.insert(BUREAU, 250.0);
 
@@ -75,7 +75,7 @@ fn the_first_start_waits_for_the_radiator_with_the_disk_however_cold_the_others_
 
 #[test]
 fn a_radiator_that_is_away_is_awaited_only_while_the_others_have_bare_folders() {
-    let bare = FolderLook::default();
+    let bare = FolderObservation::default();
     let mut home = declared(mounting(USB, false));
     home.alive.remove(&CAVE);
     run(&mut home, &[(SALON, bare.clone()), (BUREAU, bare.clone())]);
@@ -85,14 +85,14 @@ fn a_radiator_that_is_away_is_awaited_only_while_the_others_have_bare_folders() 
     );
     assert!(home.remedy().unwrap().contains("`thermidor service accept-folders mail`"));
 
-    run(&mut home, &[(SALON, bare), (BUREAU, FolderLook::new(USB, true))]);
+    run(&mut home, &[(SALON, bare), (BUREAU, FolderObservation::new(USB, true))]);
     assert_eq!(home.active(), Some(BUREAU));
 }
 
 #[test]
 fn a_folder_that_is_bare_everywhere_is_a_new_one() {
     let mut home = declared(mounting(USB, false));
-    run(&mut home, &[SALON, BUREAU, CAVE].map(|node| (node, FolderLook::default())));
+    run(&mut home, &[SALON, BUREAU, CAVE].map(|node| (node, FolderObservation::default())));
     assert!(home.active().is_some());
 }
 
@@ -100,7 +100,7 @@ fn a_folder_that_is_bare_everywhere_is_a_new_one() {
 fn an_app_does_not_move_for_heat_away_from_a_folder_that_it_writes_unless_that_is_shared() {
     let shared = AppSpec { shared_paths: ["/mnt".to_owned()].into(), ..mounting(USB, false) };
     for (app, is_tied) in [(mounting(USB, false), true), (mounting(USB, true), false), (shared, false)] {
-        let everywhere = [SALON, BUREAU, CAVE].map(|node| (node, FolderLook::new(USB, true)));
+        let everywhere = [SALON, BUREAU, CAVE].map(|node| (node, FolderObservation::new(USB, true)));
         let mut home = Home::declared(|spec| {
             make_app(spec, app);
             spec.placement.minimum_stay_s = 0;

@@ -37,7 +37,7 @@ fn heat_moves_a_service_only_once_it_is_known_to_leave_nothing_behind() {
 #[test]
 fn a_command_and_a_failure_still_move_it() {
     let mut home = tied(data());
-    home.apply(Command::Wish { service: mail(), to: CAVE });
+    home.apply(Command::RequestMove { service: mail(), to: CAVE });
     home.run(5_000);
     assert_ne!(home.active(), Some(SALON));
 

@@ -112,7 +112,7 @@ fn nothing_moves_to_a_radiator_without_its_guard() {
     home.observe();
     assert_eq!(home.commands(), vec![]);
 
-    home.apply(Command::Wish { service: mail(), to: BUREAU });
+    home.apply(Command::RequestMove { service: mail(), to: BUREAU });
     assert_eq!(home.commands(), vec![]);
     assert_eq!(
         home.sentence(),

@@ -19,7 +19,7 @@ fn a_service_that_stays_ended_moves_on_request_but_not_for_crashes_or_heat() {
         "mail stays on salon: it has ended, and is not started again (`restart: no`)"
     );
 
-    home.apply(Command::Wish { service: mail(), to: BUREAU });
+    home.apply(Command::RequestMove { service: mail(), to: BUREAU });
     home.run(1_000);
     assert_eq!(home.active(), Some(BUREAU));
 }

@@ -1,7 +1,7 @@
 //! A lease that has run out may be renewed, and a radiator that is silent after a blackout may only lack its link.
 
 use super::fixture::*;
-use crate::placement::UNREACHABLE_MAX_MS;
+use crate::placement::UNREACHABLE_TIMEOUT_MS;
 use thermidor_model::Command;
 use thermidor_model::app_hold::AppHold;
 use thermidor_model::lease::PAUSE_MAX;
@@ -57,7 +57,7 @@ fn a_service_that_can_run_nowhere_else_is_recorded_as_stopped_only_when_its_paus
 
 #[test]
 fn a_person_who_switches_the_silent_radiator_off_need_not_wait_for_the_end_of_the_pause() {
-    let mut home = without_successor(UNREACHABLE_MAX_MS);
+    let mut home = without_successor(UNREACHABLE_TIMEOUT_MS);
     home.state.volumes.get_mut(&maildir()).unwrap().in_sync.insert(CAVE);
     let cave = home.observed.reports.get_mut(&CAVE).unwrap();
     cave.images.insert(mail(), Readiness::Failed("no such image".into()));

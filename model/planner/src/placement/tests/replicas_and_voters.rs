@@ -272,7 +272,7 @@ fn a_radiator_that_is_switched_off_keeps_the_address_until_the_services_run_else
 
     let let_go = vec![Command::HoldAddress { epoch_was: home.state.address.epoch, to: None }];
     let begun_ms = home.now_ms;
-    home.now_ms += home.state.timing.park_max_ms;
+    home.now_ms += home.state.timing.park_timeout_ms;
     assert_eq!(home.commands(), let_go, "nobody is parked any more");
 
     home.now_ms = begun_ms;

@@ -78,7 +78,7 @@ fn unplug(home: &mut Home) {
 }
 
 fn request_move(home: &mut Home, to: NodeId) {
-    home.apply(Command::Wish { service: service("proxy"), to });
+    home.apply(Command::RequestMove { service: service("proxy"), to });
 }
 
 fn cool_bureau(home: &mut Home) {
@@ -99,7 +99,10 @@ fn check(rows: &[Row]) {
             "{what}: {:#?}",
             home.plan().reasons
         );
-        assert!(home.state.services.values().all(|it| it.wish.is_none() && it.moving.is_none()), "{what}");
+        assert!(
+            home.state.services.values().all(|it| it.requested_move.is_none() && it.moving.is_none()),
+            "{what}"
+        );
     }
 }
 

@@ -91,11 +91,11 @@ impl World {
 
     fn probe(&mut self, node: NodeId, round: Option<&Round>) -> TieReport {
         let claimant = &mut self.machines.get_mut(&node).unwrap().claimant;
-        let has_spent = claimant.tried.max(claimant.won);
+        let spent_round = claimant.tried.max(claimant.won);
         if claimant.misses_place {
-            return TieReport { trouble: Some("no answer".into()), has_spent, ..TieReport::default() };
+            return TieReport { error: Some("no answer".into()), spent_round, ..TieReport::default() };
         }
-        let report = TieReport { reaches_place: true, has_spent, ..TieReport::default() };
+        let report = TieReport { reaches_place: true, spent_round, ..TieReport::default() };
         let Some(round) = round else { return report };
 
         let number = Some(round.number);
@@ -106,8 +106,8 @@ impl World {
 
         let files = self.place.list(round.number, self.now_ms);
         let is_lost = claimant.prepared == number && !files.contains(&File::Armed);
-        if has_spent == number || is_lost || files.iter().any(|file| *file != File::Armed) {
-            return TieReport { has_spent: number, ..report };
+        if spent_round == number || is_lost || files.iter().any(|file| *file != File::Armed) {
+            return TieReport { spent_round: number, ..report };
         }
         TieReport { ready_for: files.contains(&File::Armed).then_some(round.number), ..report }
     }
@@ -132,7 +132,7 @@ impl World {
         }
 
         claimant.tried = Some(number);
-        claimant.report.get_or_insert_default().has_spent = Some(number);
+        claimant.report.get_or_insert_default().spent_round = Some(number);
         if claimant.misses_place {
             return;
         }

@@ -53,7 +53,7 @@ impl TiedHome {
     }
 
     fn fail_probe(&mut self, node: NodeId) {
-        *self.tie(node) = TieReport { trouble: Some("refused".into()), ..TieReport::default() };
+        *self.tie(node) = TieReport { error: Some("refused".into()), ..TieReport::default() };
     }
 
     fn drop_from_set(&mut self, node: NodeId) {
@@ -107,7 +107,7 @@ fn armed(round: u64) -> Vec<NodeId> {
 
 #[test]
 fn each_obstacle_prevents_arming_and_disarms() {
-    let unreachable = Unarmed::PlaceUnreachable { node: 2, trouble: "refused".into() };
+    let unreachable = Unarmed::PlaceUnreachable { node: 2, error: "refused".into() };
     let cases: [(&str, Change, Option<Unarmed>); 9] = [
         ("a failed probe", |home| home.fail_probe(2), Some(unreachable)),
         ("no probe yet", |home| *home.tie(2) = TieReport::default(), Some(Unarmed::Arming)),
@@ -156,7 +156,7 @@ fn a_round_is_armed_only_once_both_are_ready_for_it() {
 #[test]
 fn a_spent_round_or_another_place_leads_through_one_voter_to_the_next_round() {
     let changes: [Change; 2] = [
-        |home| home.tie(2).has_spent = Some(1),
+        |home| home.tie(2).spent_round = Some(1),
         |home| {
             let places = &mut home.state.declared.as_mut().unwrap().spec.backup_places;
             places.values_mut().next().unwrap().address = "rest:https://other".parse().unwrap();
@@ -179,7 +179,7 @@ fn what_passes_by_itself_does_not_disarm() {
         }),
         ("a late answer", |home| home.set_silence(2, 200)),
         ("off, but with power", |home| home.turn_off(2, false)),
-        ("an earlier round was spent", |home| home.tie(2).has_spent = Some(0)),
+        ("an earlier round was spent", |home| home.tie(2).spent_round = Some(0)),
         ("a third member that is away", |home| {
             join(&mut home.state, "cave", Role::Radiator);
         }),
@@ -230,7 +230,7 @@ fn nothing_is_changed_for_a_silent_partner_until_the_round_is_won() {
     for (survivor, dead) in [(1, 2), (2, 1)] {
         let mut home = TiedHome::armed();
         home.observed.leader = survivor;
-        home.tie(survivor).has_spent = Some(1);
+        home.tie(survivor).spent_round = Some(1);
         if dead == 2 {
             home.drop_from_set(dead);
         }

@@ -100,14 +100,14 @@ impl SmallHome {
     /// The leader's command, computed from the present set.
     pub fn activation_of(&self, to: NodeId) -> Command {
         let volume = self.raft.volume();
-        let why = match volume.active {
+        let cause = match volume.active {
             None => ActivationReason::Start,
             Some(id) if id == to => ActivationReason::Again,
             Some(_) => ActivationReason::Failover,
         };
         let sets = [(box_volume(), volume.set_version)].into();
         let epoch_was = self.epoch_of_service();
-        Command::Activate { service: mail(), epoch_was, to, sets, why, reason: StartReason::Requested }
+        Command::Activate { service: mail(), epoch_was, to, sets, cause, reason: StartReason::Requested }
     }
 
     pub(super) fn epoch_of(&self, id: NodeId) -> u64 {

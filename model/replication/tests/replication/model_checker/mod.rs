@@ -30,7 +30,7 @@ const LIMITS: Limits = Limits {
     doubt_ms: 0,
     lease_ms: 0,
     pause_max_ms: 0,
-    propose_again_ms: 30,
+    propose_retry_delay_ms: 30,
     ring_bytes: 10 * BLOCK,
     window_bytes: 16 * BLOCK,
     marked_max: 3,

@@ -16,13 +16,13 @@ const REQUESTS: u64 = 1 << 40;
 
 /// Passes follow one another, with pauses that are short enough for a run.
 const PACE: Pace = Pace {
-    pass_every_ms: 60,
+    pass_interval_ms: 60,
     first_pass_delay_ms: 0,
     interval_min_ms: 3,
     interval_max_ms: 20,
-    at_once: 2,
-    note_extents: 2,
-    note_ms: 20,
+    concurrency: 2,
+    record_after_extents: 2,
+    record_interval_ms: 20,
 };
 
 #[derive(Debug, Default)]

@@ -4,7 +4,7 @@ use crate::Chance;
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::NodeId;
 use thermidor_model::scrub::{ChecksumState, ExtentScan, ScrubRecord};
-use thermidor_replication::{EXTENT_BYTES, Image, ImageHeader, Op, OpKind, PIECE_BYTES, PieceHashes, Pieces};
+use thermidor_replication::{CHUNK_BYTES, ChunkHashes, Chunks, EXTENT_BYTES, Image, ImageHeader, Op, OpKind};
 
 /// What the simulator writes at once; four make an extent.
 pub const BLOCK: u64 = EXTENT_BYTES / 4;
@@ -13,7 +13,7 @@ pub fn blocks(op: &Op) -> std::ops::Range<usize> {
     (op.offset / BLOCK) as usize..((op.offset + op.len) / BLOCK) as usize
 }
 
-pub type Hashes = Vec<(u64, PieceHashes)>;
+pub type Hashes = Vec<(u64, ChunkHashes)>;
 
 #[derive(Debug, Clone, Hash)]
 pub enum Job {
@@ -139,21 +139,21 @@ impl Disk {
         blocks(&Op { kind: OpKind::Write, offset, len }).map(|block| self.read(block)).collect()
     }
 
-    pub fn piece_hashes(&self, extent: u64) -> PieceHashes {
+    pub fn piece_hashes(&self, extent: u64) -> ChunkHashes {
         let pieces_of = |tag: u64| {
             let mut hash = [0; 32];
             hash[..8].copy_from_slice(&tag.to_le_bytes());
-            [hash; (BLOCK / PIECE_BYTES) as usize]
+            [hash; (BLOCK / CHUNK_BYTES) as usize]
         };
         self.extent(extent).into_iter().flat_map(pieces_of).collect()
     }
 
     /// The extents that differ from another disk's, with their differing pieces.
-    pub fn compare(&self, theirs: &Hashes) -> BTreeMap<u64, Pieces> {
+    pub fn compare(&self, theirs: &Hashes) -> BTreeMap<u64, Chunks> {
         let compared = theirs
             .iter()
-            .map(|(extent, hashes)| (*extent, Pieces::differing(&self.piece_hashes(*extent), hashes)));
-        compared.filter(|(_, pieces)| *pieces != Pieces::NONE).collect()
+            .map(|(extent, hashes)| (*extent, Chunks::differing(&self.piece_hashes(*extent), hashes)));
+        compared.filter(|(_, pieces)| *pieces != Chunks::NONE).collect()
     }
 
     pub fn begin(&mut self, token: u64, mut job: Job) {

@@ -132,7 +132,7 @@ impl World {
         self.replace_bad_disks();
     }
 
-    fn activate(&mut self, to: NodeId, why: ActivationReason) {
+    fn activate(&mut self, to: NodeId, cause: ActivationReason) {
         let volume = self.raft.volume();
         let sets = [(box_volume(), volume.set_version)].into();
         let epoch_was = self.raft.state.services[&mail()].epoch;
@@ -140,16 +140,16 @@ impl World {
             Machine::Follower(follower) => follower.is_known_current(),
             _ => false,
         };
-        let why = match why {
+        let cause = match cause {
             _ if volume.active == Some(to) => ActivationReason::Again,
             // The new primary asks the others first, so no replica leaves the set for being unreachable.
             ActivationReason::Failover if !proved => ActivationReason::Unfit,
-            why => why,
+            cause => cause,
         };
         let command =
-            Command::Activate { service: mail(), epoch_was, to, sets, why, reason: StartReason::Requested };
+            Command::Activate { service: mail(), epoch_was, to, sets, cause, reason: StartReason::Requested };
         let outcome = self.raft.apply(command);
-        self.note(|| format!("{to} is to be active ({why:?}): {outcome:?}"));
+        self.note(|| format!("{to} is to be active ({cause:?}): {outcome:?}"));
         self.activated_us = self.now_us;
         self.announce();
     }

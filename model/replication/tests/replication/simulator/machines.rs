@@ -8,7 +8,7 @@ use thermidor_model::scrub::{ChecksumState, ExtentScan};
 use thermidor_model::state::Volume;
 use thermidor_model::testing::box_volume;
 use thermidor_replication::{
-    EXTENT_BYTES, Frame, Image, ImageHeader, LocalEffect, LocalEvent, OpKind, Pieces, Primary, PrimaryEffect,
+    Chunks, EXTENT_BYTES, Frame, Image, ImageHeader, LocalEffect, LocalEvent, OpKind, Primary, PrimaryEffect,
     PrimaryEvent, Secondary, SecondaryEffect, SecondaryEvent,
 };
 
@@ -214,8 +214,8 @@ impl World {
                     };
                     self.queue(session, 0, Some((frame, payload)));
                 }
-                PrimaryEffect::Close { session, why, replica } => {
-                    self.note(|| format!("{id} closes {session} to {replica}: {why}"));
+                PrimaryEffect::Close { session, reason, replica } => {
+                    self.note(|| format!("{id} closes {session} to {replica}: {reason}"));
                     self.queue(session, 0, None);
                     if let Some(connection) = self.connections.get_mut(&session) {
                         connection.closed = true;
@@ -230,8 +230,8 @@ impl World {
                 PrimaryEffect::Differs { extent, found } => self.differs(id, extent, &found),
                 PrimaryEffect::Reply { request, ok } => self.reply(id, request, ok),
                 PrimaryEffect::Propose(command) => self.propose(id, command),
-                PrimaryEffect::Fenced { why } => {
-                    self.note(|| format!("{id} is fenced: {why}"));
+                PrimaryEffect::Fenced { reason } => {
+                    self.note(|| format!("{id} is fenced: {reason}"));
                     self.fenced(id);
                 }
                 PrimaryEffect::Detached => self.detached(id),
@@ -245,8 +245,8 @@ impl World {
                 SecondaryEffect::Local(local) => self.local(id, local, false),
                 SecondaryEffect::Send { session, frame } => self.queue(session, 1, Some((frame, vec![]))),
                 SecondaryEffect::Hash { session, extents } => self.job(id, Job::Hash { session, extents }),
-                SecondaryEffect::Close { session, why } => {
-                    self.note(|| format!("{id} closes {session}: {why:?}"));
+                SecondaryEffect::Close { session, reason } => {
+                    self.note(|| format!("{id} closes {session}: {reason:?}"));
                     self.queue(session, 1, None);
                 }
                 SecondaryEffect::Failed { error } => self.note(|| format!("{id}'s disk failed: {error}")),
@@ -365,7 +365,7 @@ impl World {
                 let asked: Vec<u64> = hashes.iter().map(|(x, _)| *x).collect();
                 let mut differing = disk.compare(&hashes);
                 if self.copies_whole_extents {
-                    differing.values_mut().for_each(|pieces| *pieces = Pieces::ALL);
+                    differing.values_mut().for_each(|pieces| *pieces = Chunks::ALL);
                 }
                 if self.is_unreadable(id, asked) {
                     return self.give_disk_up(id);

@@ -165,7 +165,7 @@ fn the_simulator_detects_writes_before_their_mark() {
 
 #[test]
 fn the_simulator_detects_scrubs_out_of_stream_order() {
-    noticed(Rules { look_in_order: false, ..Rules::default() }, 1000);
+    noticed(Rules { scrub_in_order: false, ..Rules::default() }, 1000);
 }
 
 #[test]

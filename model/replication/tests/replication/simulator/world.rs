@@ -26,7 +26,7 @@ const LIMITS: Limits = Limits {
     doubt_ms: 5_000,
     lease_ms: 0,
     pause_max_ms: 0,
-    propose_again_ms: 30,
+    propose_retry_delay_ms: 30,
     ring_bytes: 10 * BLOCK,
     window_bytes: 8 * BLOCK,
     marked_max: 3,

@@ -128,7 +128,7 @@ fn the_old_version_runs_until_the_image_is_there_and_the_new_one_starts_after_th
 fn the_orders_of_apply_count_also_if_the_snapshot_was_quicker() {
     let mut state = trying();
     done(&mut state, order(WATCH));
-    let wish = &state.updates[&mail()].wish;
+    let wish = &state.updates[&mail()].options;
     assert_eq!((wish.wait_s, wish.timeout_s), (5, 50));
 
     let mut state = trying();
@@ -207,7 +207,7 @@ fn what_a_script_did_after_apply_is_still_accepted() {
     for state in [fetching(), trying_after_a_stop()] {
         let mut without = state.spec().unwrap().clone();
         without.services.clear();
-        let restore = RestoreOrder::Begin { wish: RestoreOptions::default() };
+        let restore = RestoreOrder::Begin { options: RestoreOptions::default() };
         for command in [declare(&state, without), Command::Restore { service: mail(), order: restore }] {
             let mut next = state.clone();
             done(&mut next, command);

@@ -10,7 +10,7 @@ use crate::restore::{RestoreOrder, RestoreSource, RestoreStage};
 use crate::spec::BackupPlaceSpec;
 use crate::state::ImageVersion;
 use crate::testing::{declare, mail, serving_home};
-use crate::update::{StageResult, UpdateOrder, UpdateWish, VersionChange, WHOLE_SERVICE};
+use crate::update::{StageResult, UpdateOptions, UpdateOrder, VersionChange, WHOLE_SERVICE};
 use crate::way_back::{SNAPSHOT_MAX_MS, UNDO_MAX_MS};
 
 const IMAGE: &str = "example/plain:1";
@@ -68,9 +68,9 @@ fn backed_up_home() -> State {
 
 fn begin(state: &mut State, old: &str, new: &str) {
     let change = VersionChange { image: IMAGE.into(), old: Some(old.into()), new: new.into() };
-    let wish =
-        UpdateWish { changes: [(WHOLE_SERVICE.to_owned(), change)].into(), wait_s: 60, timeout_s: 600 };
-    assert!(order_at(state, AT, UpdateOrder::Begin { wish }));
+    let options =
+        UpdateOptions { changes: [(WHOLE_SERVICE.to_owned(), change)].into(), wait_s: 60, timeout_s: 600 };
+    assert!(order_at(state, AT, UpdateOrder::Begin { options }));
 }
 
 fn back_up_and_switch(state: &mut State) {
@@ -140,7 +140,7 @@ fn later_or_without_the_snapshot_it_goes_back_by_its_backup_and_that_can_be_undo
         let mut state = updated_home();
         assert!(order_at(&mut state, at, UpdateOrder::Undo));
         report(&mut state, results);
-        assert_eq!(state.restores[&mail()].wish.snapshot.as_deref(), Some("b07a33f1"));
+        assert_eq!(state.restores[&mail()].options.snapshot.as_deref(), Some("b07a33f1"));
         assert!(!order_at(&mut state, at, UpdateOrder::Undo), "it is under way");
 
         restore(&mut state, &recorded);
@@ -211,7 +211,7 @@ fn a_backup_before_a_changed_tag_has_the_old_tag_and_brings_it_back() {
     back_up_and_switch(&mut state);
     report(&mut state, &[StageResult::Done, StageResult::Done]);
     assert_eq!(running_image(&state), "example/plain:2");
-    restore_order(&mut state, RestoreOrder::Begin { wish: RestoreOptions::default() });
+    restore_order(&mut state, RestoreOrder::Begin { options: RestoreOptions::default() });
     restore(&mut state, &recorded);
     assert_eq!(running_image(&state), format!("{IMAGE}@{OLD}"));
 }
@@ -238,7 +238,7 @@ fn a_changed_tag_goes_back_with_its_mounts_also_by_a_repaired_backup_and_after_a
     let new = NamedBackup::new(disk(), "c0ffee00");
     repaired.updates.get_mut(&mail()).unwrap().rename_backup(&backup().named, &new);
     assert!(order_at(&mut repaired, NEXT_DAY, UpdateOrder::Undo));
-    assert_eq!(repaired.restores[&mail()].wish.snapshot, Some(new.snapshot));
+    assert_eq!(repaired.restores[&mail()].options.snapshot, Some(new.snapshot));
 
     assert!(order_at(&mut state, NEXT_DAY, UpdateOrder::Undo));
     restore(&mut state, &recorded);

@@ -42,8 +42,8 @@ pub fn be_a_process() {
         .with_writer(std::io::stderr)
         .init();
     let Orders { node, root, listen, replica_timeout_ms, pace_ms, trim_every_ms } = orders;
-    let pace = pace_ms.map_or_else(Pace::default, |(pass_every_ms, extent_every_ms)| Pace {
-        pass_every_ms,
+    let pace = pace_ms.map_or_else(Pace::default, |(pass_interval_ms, extent_every_ms)| Pace {
+        pass_interval_ms,
         first_pass_delay_ms: 4 * extent_every_ms,
         interval_min_ms: extent_every_ms,
         interval_max_ms: extent_every_ms,
@@ -66,7 +66,7 @@ pub fn be_a_process() {
         replica_timeout: Duration::from_millis(replica_timeout_ms),
         lease: Duration::from_millis(thermidor_model::timing::Timing::default().lease_ms),
         pace,
-        trim_every: Duration::from_millis(trim_every_ms),
+        trim_interval: Duration::from_millis(trim_every_ms),
     };
     std::fs::create_dir_all(&options.dir).unwrap();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(3).enable_all().build().unwrap();

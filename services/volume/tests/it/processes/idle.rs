@@ -9,7 +9,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use thermidor_model::telemetry::ReplicaState;
-use thermidor_volume::control::{AWAIT_MAX, Connection, VolumeControl};
+use thermidor_volume::control::{AWAIT_TIMEOUT, Connection, VolumeControl};
 
 /// How often each thread of a process has gone to sleep.
 fn sleeps(pid: rustix::process::Pid) -> BTreeMap<PathBuf, u64> {
@@ -39,8 +39,11 @@ fn an_idle_volume_sleeps_and_a_secondary_still_reports_the_loss_of_its_primary()
             let began = Instant::now();
             let before = sleeps(home.pid(node));
             let waited = home.wait(async {
-                tokio::time::timeout(AWAIT_MAX * 3 / 4, control.changed(&seen, &mut Connection::default()))
-                    .await
+                tokio::time::timeout(
+                    AWAIT_TIMEOUT * 3 / 4,
+                    control.wait_for_change(&seen, &mut Connection::default()),
+                )
+                .await
             });
             let after = sleeps(home.pid(node));
             let woken: u64 =
@@ -53,10 +56,10 @@ fn an_idle_volume_sleeps_and_a_secondary_still_reports_the_loss_of_its_primary()
     let seen = home.status(2);
     home.wait(async {
         let mut connection = Connection::default();
-        let first = control.changed(&seen, &mut connection).await.unwrap();
+        let first = control.wait_for_change(&seen, &mut connection).await.unwrap();
         // This one could not connect again.
         let astray = VolumeControl::new(Path::new("/nonexistent"), "box".parse().unwrap());
-        assert_eq!(astray.changed(&first, &mut connection).await.unwrap().pid, seen.pid);
+        assert_eq!(astray.wait_for_change(&first, &mut connection).await.unwrap().pid, seen.pid);
     });
     home.until("it follows", || home.status(2).state == ReplicaState::Following);
     let seen = home.status(2);
@@ -66,9 +69,10 @@ fn an_idle_volume_sleeps_and_a_secondary_still_reports_the_loss_of_its_primary()
         home.signal(1, Signal::KILL);
     };
     let began = Instant::now();
-    let (changed, ()) = home.wait(async { tokio::join!(control.changed(&seen, &mut connection), kill) });
+    let (changed, ()) =
+        home.wait(async { tokio::join!(control.wait_for_change(&seen, &mut connection), kill) });
     assert_eq!((seen.state, changed.unwrap().state), (ReplicaState::Following, ReplicaState::Waiting));
-    assert!(began.elapsed() < AWAIT_MAX, "the change was not announced: the wait ran out");
+    assert!(began.elapsed() < AWAIT_TIMEOUT, "the change was not announced: the wait ran out");
 }
 
 #[test]

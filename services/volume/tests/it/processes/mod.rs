@@ -336,7 +336,9 @@ fn a_replica_with_a_full_disk_is_dropped() {
     drop(file);
     home.until_in_sync(&[1]);
     // It is not in the in-sync set, so it does not count as failed: it waits for space and reports that.
-    home.until("it says why", || home.status(2).short.is_some_and(|why| why.contains("the disk is full")));
+    home.until("it says why", || {
+        home.status(2).growth_error.is_some_and(|why| why.contains("the disk is full"))
+    });
     deliver(&mount, 0..5).unwrap();
     home.detach(1).unwrap();
     home.is_clean(1);

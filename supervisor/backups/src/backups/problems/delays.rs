@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use thermidor_backup::schedule::{BackupSchedule, JobKey, age_max, summarize};
 use thermidor_model::backup::{
-    BackupFailure, BackupRecord, FailureEnds, HOME_EVERY_MS, RETRY_MAX_MS, Subject,
+    BackupFailure, BackupRecord, FailureEnds, HOME_INTERVAL_MS, RETRY_DELAY_MAX_MS, Subject,
 };
 use thermidor_model::name::{HomeName, UnixMs};
 use thermidor_model::problem::Delays;
@@ -26,8 +26,9 @@ pub(super) type Records = BTreeMap<JobKey, BackupRecord>;
 /// Returns the schedule by which a backup's age is judged. After a change the home itself is due at once, which does
 /// not make its last backup old.
 fn schedule_for_age(schedule: &BackupSchedule) -> BackupSchedule {
-    let every = if schedule.subject == Subject::HomeItself { HOME_EVERY_MS } else { schedule.every };
-    BackupSchedule { every, ..schedule.clone() }
+    let interval_ms =
+        if schedule.subject == Subject::HomeItself { HOME_INTERVAL_MS } else { schedule.interval_ms };
+    BackupSchedule { interval_ms, ..schedule.clone() }
 }
 
 pub(super) fn only_at(schedule: &BackupSchedule, place: &HomeName) -> BackupSchedule {
@@ -47,7 +48,7 @@ pub fn allowed_age(schedule: &BackupSchedule, known: &Records, now: UnixMs) -> u
 pub(super) fn of_backup(schedule: &BackupSchedule, place: &HomeName, known: &Records, now: UnixMs) -> Delays {
     let record = known.get(&(schedule.subject.clone(), place.clone()));
     let failure = record.and_then(|record| record.failure.as_ref());
-    if failure.is_some_and(|failure| failure.passes == FailureEnds::ByAPerson) {
+    if failure.is_some_and(|failure| failure.ends == FailureEnds::ByAPerson) {
         return Delays::SHORT;
     }
 
@@ -66,7 +67,9 @@ pub(super) fn of_backup(schedule: &BackupSchedule, place: &HomeName, known: &Rec
 fn makes_progress(schedule: &BackupSchedule, failure: &BackupFailure) -> bool {
     let mean_interval =
         failure.at.saturating_sub(failure.since) / u64::from(failure.count.saturating_sub(1).max(1));
-    let longest_delay =
-        age_max(&BackupSchedule { every: RETRY_MAX_MS.max(schedule.retry), ..schedule.clone() });
+    let longest_delay = age_max(&BackupSchedule {
+        interval_ms: RETRY_DELAY_MAX_MS.max(schedule.retry_delay_ms),
+        ..schedule.clone()
+    });
     failure.count == 1 || mean_interval > longest_delay
 }

@@ -104,7 +104,7 @@ impl Review<'_> {
             .filter_map(|schedule| Some((schedule, self.shared_failure(&schedule.subject, place)?)))
             .collect();
         let (_, worst) = failing.iter().max_by_key(|(schedule, failure)| {
-            (failure.passes == FailureEnds::ByAPerson, schedule.subject != Subject::HomeItself, failure.at)
+            (failure.ends == FailureEnds::ByAPerson, schedule.subject != Subject::HomeItself, failure.at)
         })?;
 
         let names = listed(&Vec::from_iter(failing.iter().map(|(schedule, _)| schedule.subject.as_str())));
@@ -159,7 +159,7 @@ impl Review<'_> {
             problems.push(if names_command { problem.with_hint(hint) } else { problem.advise("; ", hint) });
         }
 
-        let has_failed_test = record.drill.as_ref().is_some_and(|test| test.failure.is_some());
+        let has_failed_test = record.test_restore.as_ref().is_some_and(|test| test.failure.is_some());
         if let Some(text) = summary.untested
             && (has_failed_test || (problems.is_empty() && !is_shared))
         {
@@ -189,12 +189,12 @@ impl Review<'_> {
         let Some(spread) = self.state.spread_of(subject) else { return Vec::new() };
         let mut problems = Vec::new();
         for (friend, holder) in spread.present_holders() {
-            let Some(failure) = &holder.trouble else { continue };
+            let Some(failure) = &holder.failure else { continue };
             let cause = last_cause(failure, self.now);
             let problem =
                 |text: String| at_risk(subject, format!("{friend}/shares"), &text).affecting([friend]);
 
-            if failure.passes == FailureEnds::ByAPerson {
+            if failure.ends == FailureEnds::ByAPerson {
                 let problem = problem(format!("{friend} takes no shares of {subject}: it {cause}"));
                 let hint = format!("after that, run `thermidor backup run {subject} --to spread`");
                 problems.push(problem.with_hint(hint).notified_after(Delays::SHORT));
@@ -237,7 +237,7 @@ fn unusable_names(state: &State) -> Vec<Problem> {
     for (service, spec) in declared(state) {
         let has_begun = state.recorded_spread(&Subject::Service(service.clone())).is_some();
         for name in spec.names() {
-            let Some((reason, hint)) = state.why_no_backups(name) else { continue };
+            let Some((reason, hint)) = state.no_backups_reason(name) else { continue };
             let result =
                 if spec.spread.contains(name) && !has_begun { ", so no friend gets shares" } else { "" };
             let text = format!("{service} can't be backed up to {name}: {reason}{result}");

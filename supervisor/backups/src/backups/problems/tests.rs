@@ -150,7 +150,7 @@ fn a_holder_is_notified_after_a_week_or_when_it_needs_a_person() {
 
     let mut after = |days: u64, passes| {
         let mut spread = state.spread_of(&Subject::Service(mail())).unwrap();
-        spread.holders.get_mut("c").unwrap().trouble = Some(failure(days * DAY, passes));
+        spread.holders.get_mut("c").unwrap().failure = Some(failure(days * DAY, passes));
         verified(&mut state, "spread", 1);
         mail_record(&mut state, "spread").spread = Some(Box::new(spread));
         notified(&state)

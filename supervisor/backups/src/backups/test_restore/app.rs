@@ -3,7 +3,7 @@
 use super::TestRestoreError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
-use thermidor_model::app_start::{AppDecision, AppRun, HealthAnswer, PartState, decide_parts};
+use thermidor_model::app_start::{AppDecision, AppRun, HealthTestResult, PartState, decide_parts};
 use thermidor_model::host_needs::reaches_host;
 use thermidor_model::spec::{AppSpec, PartName};
 use thermidor_model::telemetry::Readiness;
@@ -105,7 +105,7 @@ impl TestedApp<'_> {
         let decision = decide_parts(self.app, &self.run, uptime_ms());
 
         for part in &decision.stop {
-            self.run.note_part_stop(part);
+            self.run.record_part_stop(part);
             engine.stop_part(service, part, Some(self.app)).await?;
         }
         for part in &decision.start {
@@ -121,9 +121,9 @@ impl TestedApp<'_> {
         for part in self.untested(&decision) {
             let Some(started_at) = self.run.running_since(&part).map(str::to_owned) else { continue };
             match engine.is_part_healthy(service, &part).await {
-                Ok(Some(true)) => self.run.note_health(&part, &started_at, HealthAnswer::Passed),
+                Ok(Some(true)) => self.run.record_health(&part, &started_at, HealthTestResult::Passed),
                 Ok(None) => {
-                    self.run.note_health(&part, &started_at, HealthAnswer::NoTest);
+                    self.run.record_health(&part, &started_at, HealthTestResult::NoTest);
                     self.without_test.insert(part);
                 }
                 // The part may have ended just now, which the next poll shows.
@@ -137,7 +137,7 @@ impl TestedApp<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use thermidor_model::app_start::SeenPart;
+    use thermidor_model::app_start::ObservedPart;
     use thermidor_model::spec::{PartSpec, Restart};
 
     #[test]
@@ -147,7 +147,7 @@ mod tests {
         for running in [true, false] {
             let started_at = Some("08:00".to_owned());
             let exit_code = (!running).then_some(1);
-            let seen = SeenPart { started_at, running, exit_code, oom: false, healthy: Some(false) };
+            let seen = ObservedPart { started_at, running, exit_code, oom: false, healthy: Some(false) };
 
             let mut run = AppRun::begin(EPOCH, &BTreeMap::new());
             run.observe(&app, &[("db".to_owned(), seen)].into(), false, 0);

@@ -70,7 +70,9 @@ impl ServiceCheck {
 
     pub fn of(spec: &ServiceSpec) -> Self {
         match (&spec.recipe, &spec.healthcheck) {
-            (Some(RecipeSpec::Yacy(_)), _) => Self::Page { port: yacy::http_port(spec), path: yacy::ALIVE },
+            (Some(RecipeSpec::Yacy(_)), _) => {
+                Self::Page { port: yacy::http_port(spec), path: yacy::PROBE_PATH }
+            }
             (Some(RecipeSpec::Web(_)), _) => Self::Page { port: WEB_HTTP, path: "/" },
             (_, Some(health)) if !health.is_off() => {
                 let health = health.with_defaults();

@@ -94,7 +94,7 @@ pub async fn run(
 
     let record =
         was.after_test_restore(test_restore, done.err().map(|failed| (failed.passes, failed.why)), unix_ms());
-    if let Some(result) = record.drill.clone() {
+    if let Some(result) = record.test_restore.clone() {
         let event = BackupEvent::RestoreTested {
             subject: vault_job.subject.clone(),
             place: vault_job.vault.clone(),
@@ -333,7 +333,7 @@ impl RunningTestRestore<'_> {
         }
         // restic reports only that the vault is unreachable; the connection knows why.
         let connection_error =
-            if error.passes() == FailureEnds::ByItself { self.connection.last_error() } else { None };
+            if error.failure_ends() == FailureEnds::ByItself { self.connection.last_error() } else { None };
         TestRestoreError::inconclusive(connection_error.unwrap_or_else(|| error.to_string()))
     }
 
@@ -411,7 +411,7 @@ mod tests {
             assert_eq!(error.passes, FailureEnds::ByAPerson, "a person hears of it in either case");
 
             let record = BackupRecord::default().after_test_restore(test, Some((error.passes, error.why)), 1);
-            assert_eq!(record.drill.unwrap().is_inconclusive(), !is_recipe);
+            assert_eq!(record.test_restore.unwrap().is_inconclusive(), !is_recipe);
         }
     }
 }

@@ -13,12 +13,13 @@ use thermidor_model::state::State;
 /// whole interval. A shorter obstacle, such as a full disk, has a problem of its own.
 pub fn untested_problem(state: &State, now: UnixMs) -> Option<Problem> {
     let mut overdue = Vec::new();
-    for (service, spec) in declared(state).filter(|(_, spec)| spec.drill_ms > 0) {
+    for (service, spec) in declared(state).filter(|(_, spec)| spec.test_restore_interval_ms > 0) {
         let subject = Subject::Service(service.clone());
-        let tests = spec.places().filter_map(|place| state.backup_record(&subject, &place).drill);
+        let tests = spec.places().filter_map(|place| state.backup_record(&subject, &place).test_restore);
         let failures = tests.filter(TestRestore::is_inconclusive).filter_map(|test| test.failure);
         let lasting = failures.filter(|failure| {
-            failure.passes == FailureEnds::ByAPerson || now.saturating_sub(failure.since) > spec.drill_ms
+            failure.ends == FailureEnds::ByAPerson
+                || now.saturating_sub(failure.since) > spec.test_restore_interval_ms
         });
         overdue.extend(lasting.map(|failure| (service.as_str(), failure)));
     }
@@ -38,7 +39,7 @@ mod tests {
     use super::*;
     use crate::backups::backup_statuses;
     use crate::backups::wanted::tests::{home, state};
-    use thermidor_model::backup::{BackupRecord, TEST_RESTORE_DEFAULT_MS};
+    use thermidor_model::backup::{BackupRecord, TEST_RESTORE_INTERVAL_DEFAULT_MS};
     use thermidor_model::testing::mail;
 
     #[test]
@@ -47,7 +48,7 @@ mod tests {
         let after_test = |passes, did_not_start| {
             let mut state = state();
             let spec = state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap();
-            spec.backup.as_mut().unwrap().drill_ms = TEST_RESTORE_DEFAULT_MS;
+            spec.backup.as_mut().unwrap().test_restore_interval_ms = TEST_RESTORE_INTERVAL_DEFAULT_MS;
             let good = BackupRecord { made: Some(now), proven: Some(now), ..BackupRecord::default() };
             let test = TestRestore { did_not_start, ..TestRestore::default() };
             let record = good.after_test_restore(test, Some((passes, "no room".into())), now);
@@ -63,7 +64,7 @@ mod tests {
         assert!(!is_at_risk(&inconclusive) && is_at_risk(&failed));
         assert!(!is_at_risk(&not_started) && untested_problem(&not_started, now).is_some());
 
-        let next_week = now + TEST_RESTORE_DEFAULT_MS + 1;
+        let next_week = now + TEST_RESTORE_INTERVAL_DEFAULT_MS + 1;
         assert_eq!(untested_problem(&inconclusive, now), None);
         assert_eq!(untested_problem(&failed, next_week), None);
         assert_eq!(

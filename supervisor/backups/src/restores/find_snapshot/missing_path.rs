@@ -4,7 +4,7 @@ use super::{ALL_VOLUMES, SnapshotOffer};
 use thermidor_api::CommandError;
 use thermidor_api::events::Wording;
 use thermidor_backup::vault::BlobName;
-use thermidor_model::restore_impossible::{Impossible, Listed, PathNotFound};
+use thermidor_model::restore_impossible::{Impossible, ListingKind, PathNotFound};
 use thermidor_model::restore_part::MAILDIR;
 use thermidor_model::restore_result::Names;
 use thermidor_model::spec::PROBE_ACCOUNT;
@@ -60,7 +60,7 @@ impl SnapshotOffer {
             path: state.part_at(service, path),
             nearest: (!names.is_empty()).then(|| list_folder(state, service, folder, names)),
             searched: self.searched.clone(),
-            is_since: self.is_joined,
+            is_time_limited: self.is_joined,
             absent: self.absences(),
         };
         Ok(MissingPath::new(service, Impossible::NoPath(Box::new(missing))))
@@ -73,20 +73,20 @@ fn list_folder(
     service: &ServiceName,
     folder: &str,
     mut names: Vec<String>,
-) -> (Listed, Names) {
+) -> (ListingKind, Names) {
     let in_boxes = state.mailboxes(service).and_then(|boxes| folder.strip_prefix(&boxes));
     let listed = match in_boxes.map(|below| below.split('/').collect::<Vec<_>>()).as_deref() {
-        _ if folder.is_empty() => Listed::Volumes,
+        _ if folder.is_empty() => ListingKind::Volumes,
         Some([""]) => {
             names.retain(|name| name != PROBE_ACCOUNT);
-            Listed::Mailboxes
+            ListingKind::Mailboxes
         }
         Some(["", account, MAILDIR]) => {
             names = names.iter().filter_map(|name| state.mail_folder(service, name)).collect();
             names.sort();
-            Listed::MailFolders { account: (*account).to_owned() }
+            ListingKind::MailFolders { account: (*account).to_owned() }
         }
-        _ => Listed::Files { folder: state.part_at(service, folder) },
+        _ => ListingKind::Files { folder: state.part_at(service, folder) },
     };
     (listed, Names::at_most(NAMES_MAX, &names))
 }
@@ -103,8 +103,11 @@ mod tests {
             list_folder(&state, &mail(), folder, (0..count).map(|n| format!("{n}")).collect())
         };
         let both = Names { first: vec!["0".into(), "1".into()], more: 0 };
-        assert_eq!(listed("box/boxes", 2), (Listed::Files { folder: "/srv/boxes".into() }, both.clone()));
+        assert_eq!(
+            listed("box/boxes", 2),
+            (ListingKind::Files { folder: "/srv/boxes".into() }, both.clone())
+        );
         assert_eq!(listed("box", 33).1.more, 3);
-        assert_eq!(listed("", 2), (Listed::Volumes, both));
+        assert_eq!(listed("", 2), (ListingKind::Volumes, both));
     }
 }

@@ -46,7 +46,7 @@ fn incomplete_snapshots_are_skipped_with_a_remark_and_future_ones_are_not_the_ne
         times.map(|(id, time)| snapshot(id, time)).to_vec()
     };
     let choose = |partial: &[&str], now| {
-        let partial = partial.iter().map(|id| BlobName::read(&id.repeat(64)).unwrap()).collect();
+        let partial = partial.iter().map(|id| BlobName::parse(&id.repeat(64)).unwrap()).collect();
         let (chosen, passed_over) = choose(all(), None, None, &partial, ms(now));
         [chosen, passed_over].map(|s| s.map_or("-".to_owned(), |s| s.id.as_str()[..1].to_owned())).concat()
     };

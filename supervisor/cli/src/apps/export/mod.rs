@@ -25,7 +25,7 @@ use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use thermidor_api::export::{ExportAnswer, ExportPlan, ExportSource};
+use thermidor_api::export::{ExportPlan, ExportResponse, ExportSource};
 use thermidor_api::format::bytes;
 use thermidor_api::status::HomeStatus;
 use thermidor_api::{CommandError, SnapshotCommand, client, request};
@@ -81,11 +81,11 @@ pub struct ExportArgs {
 
 pub fn main(paths: &Paths, args: &ExportArgs) -> Result<(), CommandError> {
     home_yaml::ensure_no_witness(paths)?;
-    let request_plan = || client::ask(paths, request::Export { service: args.app.clone() });
+    let request_plan = || client::call(paths, request::Export { service: args.app.clone() });
     let accept_outdated = || if args.yes { Ok(()) } else { ensure_confirmed("Export this copy?", None) };
     let plan = plan_after_end(&args.app, request_plan, accept_outdated, ENDING_TIMEOUT)?;
 
-    let damaged = damaged_volume(&client::ask(paths, request::Status)?, &plan);
+    let damaged = damaged_volume(&client::call(paths, request::Status)?, &plan);
 
     let began_ms = clock::unix_ms();
     let name = SnapshotName::new(SnapshotPurpose::export_name(began_ms)).map_err(refused)?;
@@ -191,15 +191,15 @@ fn warn_of_earlier_copies(export: &Path) {
 /// Requests the export's plan, and repeats the request for as long as the app is ending.
 fn plan_after_end(
     app: &ServiceName,
-    mut request_plan: impl FnMut() -> Result<ExportAnswer, CommandError>,
+    mut request_plan: impl FnMut() -> Result<ExportResponse, CommandError>,
     accept_outdated: impl FnOnce() -> Result<(), CommandError>,
     timeout: Duration,
 ) -> Result<ExportPlan, CommandError> {
     let mut waits_since = None;
     loop {
         let radiator = match request_plan()? {
-            ExportAnswer::Ending { radiator } => radiator,
-            ExportAnswer::Ready { plan, is_current } => {
+            ExportResponse::Ending { radiator } => radiator,
+            ExportResponse::Ready { plan, is_current } => {
                 if !is_current {
                     eprintln!(
                         "warning: this radiator can't reach the home's leader, so its copy of {app} may be out of date"
@@ -238,7 +238,7 @@ impl Export<'_> {
     /// Returns a line for each file or folder that could not be read.
     fn run(&self) -> Result<Vec<String>, CommandError> {
         let shown = self.args.folder.display();
-        let state = client::ask(self.paths, request::State)?;
+        let state = client::call(self.paths, request::State)?;
         let owner = ExportOwner {
             home: self.plan.home.clone(),
             authority_pem: state.authority_pem.clone(),
@@ -309,8 +309,8 @@ impl Export<'_> {
 
     /// Fails if the plan has changed. An update, a restore or a start could leave data that does not fit the plan.
     fn ensure_unchanged(&self) -> anyhow::Result<()> {
-        let now = client::ask(self.paths, request::Export { service: self.args.app.clone() })?;
-        let is_same = matches!(now, ExportAnswer::Ready { plan, .. } if *plan == self.plan);
+        let now = client::call(self.paths, request::Export { service: self.args.app.clone() })?;
+        let is_same = matches!(now, ExportResponse::Ready { plan, .. } if *plan == self.plan);
         ensure!(is_same, "{} was changed or started meanwhile", self.args.app);
         Ok(())
     }
@@ -613,7 +613,7 @@ mod tests {
             for plan in plans {
                 let (stream, _) = listener.accept().unwrap();
                 BufReader::new(&stream).read_line(&mut String::new()).unwrap();
-                let answer = ExportAnswer::Ready { plan: Box::new(plan), is_current: true };
+                let answer = ExportResponse::Ready { plan: Box::new(plan), is_current: true };
                 writeln!(&stream, "{}", serde_json::json!({ "ok": answer })).unwrap();
             }
         });
@@ -672,7 +672,7 @@ mod tests {
     #[test]
     fn only_an_app_that_is_ending_is_waited_for() {
         let app = ServiceName::new("wiki").unwrap();
-        let ending = || Ok(ExportAnswer::Ending { radiator: "salon".into() });
+        let ending = || Ok(ExportResponse::Ending { radiator: "salon".into() });
         let mut answers = [ending(), Err(CommandError::new("refused"))].into_iter();
         let plan = plan_after_end(&app, || answers.next().unwrap(), || Ok(()), ENDING_TIMEOUT);
         assert!(plan.is_err_and(|e| e.text == "refused"));
@@ -687,7 +687,7 @@ mod tests {
                 let home = "maison".parse().unwrap();
                 let plan =
                     ExportPlan { home, radiator, volumes: [].into(), project: None, warnings: Vec::new() };
-                Ok(ExportAnswer::Ready { plan: Box::new(plan), is_current })
+                Ok(ExportResponse::Ready { plan: Box::new(plan), is_current })
             };
             let answer = || if agrees { Ok(()) } else { Err(CommandError::new("no")) };
             plan_after_end(&ServiceName::new("wiki").unwrap(), ready, answer, ENDING_TIMEOUT).is_ok()

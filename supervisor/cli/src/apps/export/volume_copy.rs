@@ -141,7 +141,7 @@ struct CopyWalk<'a> {
 impl CopyWalk<'_> {
     async fn visit(&mut self, path: &Path) -> anyhow::Result<()> {
         let original = match self.source_root.hold(path) {
-            Ok(held) => held.about,
+            Ok(held) => held.metadata,
             Err(error) => return self.leave_out(path, error),
         };
 
@@ -209,7 +209,7 @@ impl CopyWalk<'_> {
     }
 
     fn link(&self, first_name: &Path, path: &Path) -> io::Result<()> {
-        let first = self.target_root.hold(first_name)?.about;
+        let first = self.target_root.hold(first_name)?.metadata;
         if self.earlier_copy(path)?.is_some_and(|earlier| inode(&earlier) == inode(&first)) {
             return Ok(());
         }
@@ -419,7 +419,7 @@ impl CopyWalk<'_> {
         if self.lacking_attributes.contains(&inode(original)) {
             return Ok(());
         }
-        let copy = self.target_root.hold(path)?.about;
+        let copy = self.target_root.hold(path)?.metadata;
         if let Some(fingerprint) = self.copy.state.fingerprint(path, original, &copy) {
             self.copy.journal.add(fingerprint);
         }
@@ -428,7 +428,7 @@ impl CopyWalk<'_> {
 
     fn earlier_copy(&self, path: &Path) -> io::Result<Option<Metadata>> {
         match self.target_root.hold(path) {
-            Ok(held) => Ok(Some(held.about)),
+            Ok(held) => Ok(Some(held.metadata)),
             Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(e) => Err(e),
         }

@@ -56,13 +56,13 @@ pub(super) fn repair(paths: &Paths, args: RepairArgs) -> Result<(), CommandError
 
 /// Shows what the dry run `request` would lose, asks, and then makes the change at each place and friend.
 fn carry_out(paths: &Paths, request: ChangeRequest, yes: bool) -> Result<(), CommandError> {
-    let planned: StartedTasks = client::ask(paths, request::ChangeBackups { request: request.clone() })?;
+    let planned: StartedTasks = client::call(paths, request::ChangeBackups { request: request.clone() })?;
     let friends: Vec<&str> = planned.pairs.iter().map(|(_, friend, _)| friend.as_str()).collect();
-    let list: BackupList = client::ask(paths, request::Backups)?;
+    let list: BackupList = client::call(paths, request::Backups)?;
     let name = request.subject.as_str();
 
     let (versioned, notes): (Vec<_>, Vec<_>) =
-        crate::backups::place_notes::versioned(paths, &friends)?.into_iter().unzip();
+        crate::backups::place_notes::versioned_places(paths, &friends)?.into_iter().unzip();
     losses(name, &friends, &versioned, request.change, &list.items)
         .iter()
         .chain(&notes)
@@ -86,14 +86,14 @@ fn carry_out(paths: &Paths, request: ChangeRequest, yes: bool) -> Result<(), Com
         let at = Some(HomeName::new(friend).map_err(|e| CommandError::new(e.to_string()))?);
         let at_friend =
             request::ChangeBackups { request: ChangeRequest { at, dry_run: false, ..request.clone() } };
-        let started: StartedTasks = client::ask(paths, at_friend)?;
+        let started: StartedTasks = client::call(paths, at_friend)?;
         eprintln!(
             "Started at {friend}. Ctrl-C does not stop it there; `thermidor backup ls` shows the progress."
         );
 
         for (_, _, at_ms) in started.pairs {
-            let (line, failure) = wait(|| client::ask(paths, request::Backups), name, friend, at_ms, None)?;
-            let deletions = client::ask(paths, request::Backups)?.deletions;
+            let (line, failure) = wait(|| client::call(paths, request::Backups), name, friend, at_ms, None)?;
+            let deletions = client::call(paths, request::Backups)?.deletions;
             let own =
                 deletions.iter().find(|it| it.subject == name && it.friend == friend && it.begun_ms >= at_ms);
             let done = outcome(request.change, &line, own.map(|it| it.count));

@@ -91,10 +91,10 @@ pub fn main(paths: &Paths, verb: BackupCommand) -> Result<(), CommandError> {
             list_history(paths, subject(&name)?, output.format)
         }
         BackupCommand::Ls { service: None, output } => list(paths, output.format),
-        BackupCommand::Run { service, to } => order(paths, service.as_deref(), to, BackupTask::Make),
+        BackupCommand::Run { service, to } => run_task(paths, service.as_deref(), to, BackupTask::Make),
         BackupCommand::Check { service, from, drill } => {
             let task = if drill { BackupTask::Drill } else { BackupTask::Prove };
-            order(paths, service.as_deref(), from, task)
+            run_task(paths, service.as_deref(), from, task)
         }
         BackupCommand::Forget(args) => change::forget(paths, args),
         BackupCommand::Repair(args) => change::repair(paths, args),
@@ -171,7 +171,7 @@ fn spot_check_text(line: &BackupLine) -> String {
 }
 
 fn list(paths: &Paths, format: Format) -> Result<(), CommandError> {
-    let list: BackupList = client::ask(paths, request::Backups)?;
+    let list: BackupList = client::call(paths, request::Backups)?;
     for silent in &list.silent {
         eprintln!("warning: no answer from {silent}; its entries are missing");
     }
@@ -200,15 +200,14 @@ fn subject(text: &str) -> Result<Subject, CommandError> {
 }
 
 /// Starts a task for the selected services and places, waits for each to end, and prints the results.
-#[deprecated = "order=>run_task"]
-pub(crate) fn order(
+pub(crate) fn run_task(
     paths: &Paths,
     service: Option<&str>,
     to: Option<HomeName>,
     task: BackupTask,
 ) -> Result<(), CommandError> {
     let subject = service.map(subject).transpose()?;
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let mut unusable = state.spec().map(|spec| unusable_names(spec, &state)).unwrap_or_default();
     unusable.retain(|it| {
         service.is_none_or(|name| name == it.service.as_str())
@@ -216,7 +215,7 @@ pub(crate) fn order(
     });
     unusable.iter().for_each(|it| eprintln!("warning: {}", it.warning));
 
-    let ordered: StartedTasks = client::ask(paths, request::RunBackup { subject, to: to.clone(), task })?;
+    let ordered: StartedTasks = client::call(paths, request::RunBackup { subject, to: to.clone(), task })?;
     // Whoever collects the output reads it when all is done.
     if std::io::stderr().is_terminal() {
         eprintln!("Started. Ctrl-C does not stop it; `thermidor backup ls` shows the progress.");
@@ -248,7 +247,7 @@ pub(crate) fn order(
 
     let mut failed_tasks = Vec::new();
     for (subject, friend, at_ms) in &ordered.pairs {
-        match wait(|| client::ask(paths, request::Backups), subject, friend, *at_ms, Some(task))? {
+        match wait(|| client::call(paths, request::Backups), subject, friend, *at_ms, Some(task))? {
             (line, None) => print_success(paths, subject, friend, task, &line, *at_ms)?,
             (line, Some(reason)) => {
                 let is_inconclusive =
@@ -296,7 +295,7 @@ fn print_success(
 
 /// Describes the number of files and the size of the last backup.
 fn size_text(paths: &Paths, name: &str, friend: &str) -> Result<String, CommandError> {
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let size = state.backups.get(&subject(name)?).and_then(|records| records.get(friend)?.size);
     Ok(size
         .map(|it| {
@@ -396,7 +395,7 @@ fn print_password(args: &PasswordArgs) -> Result<(), CommandError> {
     }
     let name = named.or_else(|address| {
         let consent = if args.yes { ServerConsent::Given } else { ServerConsent::NeedsYes };
-        let login = PlaceLogin::asked(address, consent)?;
+        let login = PlaceLogin::ask_for(address, consent)?;
         let name =
             async { crate::emergencies::recover::connect_to_place(&login, &kit).await.map(|it| it.vault) };
         crate::arguments::runtime()?.block_on(name).map_err(|e| refused(format!("{}: {e:#}", args.at)))
@@ -474,10 +473,10 @@ pub fn unusable_names<'a>(spec: &'a HomeSpec, state: &State) -> Vec<UnusableName
         for (key, name, target) in
             copies.chain(backup.spread.iter().map(|name| ("spread", name, HomeName::spread())))
         {
-            if let Some(reason) = state.why_not_lending(name)
+            if let Some(reason) = state.not_lending_reason(name)
                 && !spec.backup_places.contains_key(name)
             {
-                let (problem, hint) = reason.explained(name);
+                let (problem, hint) = reason.explain(name);
                 all.push(UnusableName {
                     service,
                     target,

@@ -26,7 +26,7 @@ pub(super) fn main(
     paths: &Paths,
     ReleaseArgs { service, snapshot, yes }: ReleaseArgs,
 ) -> Result<(), CommandError> {
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let mut kept = state.releasable_backups(&service).to_vec();
     if kept.is_empty() && !state.services.contains_key(&service) {
         return Err(state.unknown_service(&service).into());
@@ -51,7 +51,7 @@ pub(super) fn main(
         ensure_confirmed("Release all of them?", Some(hint))?;
     }
 
-    client::ask(paths, request::ReleaseBackups { service: service.clone(), kept: kept.clone() })?;
+    client::call(paths, request::ReleaseBackups { service: service.clone(), kept: kept.clone() })?;
     for backup in kept {
         eprintln!(
             "Released the last backup of {service} from before {}. It expires like any other.",

@@ -146,7 +146,7 @@ mod tests {
 
     fn heard(items: &[FriendLine], id: u64, burnt: bool) -> Result<FriendList, CommandError> {
         let invitation = Some(InvitationLine { id, until_ms: UNTIL_MS, burnt, refusal: None, hint: None });
-        Ok(FriendList { items: items.to_vec(), invitation, vault_trouble: None, left: vec![] })
+        Ok(FriendList { items: items.to_vec(), invitation, vault_error: None, removed: vec![] })
     }
 
     fn open() -> Result<FriendList, CommandError> {
@@ -224,7 +224,7 @@ mod tests {
     #[test]
     fn a_newer_code_or_none_makes_this_one_invalid() {
         fails(vec![open(), heard(&known(), 8, false)], "a newer code was created");
-        let none = FriendList { items: known(), invitation: None, vault_trouble: None, left: vec![] };
+        let none = FriendList { items: known(), invitation: None, vault_error: None, removed: vec![] };
         fails(vec![Ok(none)], "a newer code was created");
     }
 

@@ -95,7 +95,7 @@ pub fn main(paths: &Paths, verb: FriendCommand) -> Result<(), CommandError> {
         FriendCommand::Confirm { home, words, yes } => confirm(paths, &home, words.as_deref(), yes),
         FriendCommand::Ls(output) => list(paths, output.format),
         FriendCommand::Readdress { home, addresses } => {
-            client::ask(paths, request::ReaddressFriend { home: home.clone(), addresses })?;
+            client::call(paths, request::ReaddressFriend { home: home.clone(), addresses })?;
             eprintln!("Changed the addresses of {home}.");
             Ok(())
         }
@@ -104,14 +104,14 @@ pub fn main(paths: &Paths, verb: FriendCommand) -> Result<(), CommandError> {
 }
 
 fn friends(paths: &Paths, look: bool) -> Result<FriendList, CommandError> {
-    client::ask(paths, request::Friends { look })
+    client::call(paths, request::Friends { look })
 }
 
 fn offer_vault(paths: &Paths, yes: bool, question: &str) -> Result<(), CommandError> {
     if yes || !can_ask() {
         return Ok(());
     }
-    let has_vault = vault::has_vault(&client::ask(paths, request::State)?);
+    let has_vault = vault::has_vault(&client::call(paths, request::State)?);
     if has_vault || !confirmed(question)? {
         return Ok(());
     }
@@ -140,7 +140,7 @@ pub(crate) fn invite(
 ) -> Result<Option<HomeName>, CommandError> {
     let ttl_s = crate::arguments::duration_s(ttl)?;
     let before = friends(paths, false)?;
-    let invitation: FriendInvitation = client::ask(paths, request::InviteFriend { ttl_s, name })?;
+    let invitation: FriendInvitation = client::call(paths, request::InviteFriend { ttl_s, name })?;
 
     print_line(&invitation.code);
     eprintln!("Valid for {ttl}, for one try. Give it to the other person by voice, not by mail. They run:");
@@ -207,7 +207,7 @@ fn accept(
         )?;
     }
 
-    let paired: PairedHome = client::ask(paths, request::AcceptFriend { code, addresses, name })?;
+    let paired: PairedHome = client::call(paths, request::AcceptFriend { code, addresses, name })?;
     if paired.addresses.is_empty() {
         eprintln!(
             "{} lends no space: it can keep its backups here, but keeps none of this home's.",
@@ -243,7 +243,7 @@ fn compare_words(
     }
 
     let home = HomeName::new(home).map_err(refused)?;
-    client::ask(paths, request::ConfirmFriend { home: home.clone(), words: words.clone() })?;
+    client::call(paths, request::ConfirmFriend { home: home.clone(), words: words.clone() })?;
     eprintln!("{home} is now a friend.");
     Ok(Some(home))
 }
@@ -296,7 +296,7 @@ fn confirm_kit(paths: &Paths, line: &FriendLine, words: Option<&str>, yes: bool)
         claim.join(" ")
     );
     ensure_compared(&home, "Did its admin read these words to you?", yes)?;
-    client::ask(paths, request::ConfirmKit { home: home.clone(), words: claim.clone() })?;
+    client::call(paths, request::ConfirmKit { home: home.clone(), words: claim.clone() })?;
     eprintln!("Confirmed the new recovery kit of {home}. Its old kit is refused from now on.");
     Ok(())
 }
@@ -311,7 +311,7 @@ fn confirm(paths: &Paths, home: &HomeName, words: Option<&str>, yes: bool) -> Re
     if !line.confirmed {
         eprintln!("The person of {home} must see the same words: {}", line.words.join(" "));
         ensure_compared(home, "Do they?", yes)?;
-        client::ask(paths, request::ConfirmFriend { home: home.clone(), words: line.words })?;
+        client::call(paths, request::ConfirmFriend { home: home.clone(), words: line.words })?;
         eprintln!("{home} is now a friend.");
         return Ok(());
     }
@@ -329,7 +329,7 @@ fn confirm(paths: &Paths, home: &HomeName, words: Option<&str>, yes: bool) -> Re
          confirm, only the new home can use its backups here; the earlier one is refused."
     );
     ensure_compared(home, "Has your friend confirmed this, by phone or in person?", yes)?;
-    client::ask(paths, request::ConfirmGeneration { home: home.clone(), generation })?;
+    client::call(paths, request::ConfirmGeneration { home: home.clone(), generation })?;
     eprintln!("Confirmed the recovery of {home}: it can write backups here again.");
     Ok(())
 }
@@ -366,16 +366,19 @@ struct FriendListing {
 
 fn list(paths: &Paths, format: Format) -> Result<(), CommandError> {
     let list = friends(paths, true)?;
-    if let Some(problem) = &list.vault_trouble {
+    if let Some(problem) = &list.vault_error {
         eprintln!("warning: the space that friends use here is unknown: {problem}");
     }
     match format {
         Format::Table => {
             let header = ["FRIEND", "STATE", "LENT", "USED", "LAST BACKUP HERE", "OURS THERE", "VERIFIED"];
-            print_line(&table(header, list.items.iter().map(row).chain(list.left.iter().map(remove::row))));
+            print_line(&table(
+                header,
+                list.items.iter().map(row).chain(list.removed.iter().map(remove::row)),
+            ));
             Ok(())
         }
-        format => print(&FriendListing { version: VERSION, items: list.items, left: list.left }, format),
+        format => print(&FriendListing { version: VERSION, items: list.items, left: list.removed }, format),
     }
 }
 

@@ -14,7 +14,7 @@ use thermidor_model::{Command, Outcome, Proposal, State};
 pub(super) fn main(paths: &Paths, home: &HomeName, delete_data: bool, yes: bool) -> Result<(), CommandError> {
     let list = friends(paths, true)?;
     let target = RemovalTarget::of(&list, home, delete_data)?;
-    let state = client::ask(paths, request::State)?;
+    let state = client::call(paths, request::State)?;
     if !yes && matches!(target, RemovalTarget::Friend(..)) {
         ensure_removable(&state, home)?;
     }
@@ -34,7 +34,7 @@ pub(super) fn main(paths: &Paths, home: &HomeName, delete_data: bool, yes: bool)
     }
 
     if !yes {
-        for line in target.lost(list.vault_trouble.as_deref()) {
+        for line in target.lost(list.vault_error.as_deref()) {
             eprintln!("{line}");
         }
         let flag = if delete_data { " --delete-data" } else { "" };
@@ -42,7 +42,7 @@ pub(super) fn main(paths: &Paths, home: &HomeName, delete_data: bool, yes: bool)
         ensure_confirmed(target.question(), Some(&hint))?;
     }
 
-    client::ask(paths, request::RemoveFriend { home: home.clone(), delete_data })?;
+    client::call(paths, request::RemoveFriend { home: home.clone(), delete_data })?;
     eprintln!("{}", target.done());
     Ok(())
 }
@@ -95,12 +95,11 @@ impl<'a> RemovalTarget<'a> {
         }
 
         let unknown = || {
-            let problem =
-                list.vault_trouble.as_deref().map(|reason| format!("; {reason}")).unwrap_or_default();
+            let problem = list.vault_error.as_deref().map(|reason| format!("; {reason}")).unwrap_or_default();
             CommandError::new(format!("{home} is not a friend{problem}"))
                 .with_hint("`thermidor friend ls` lists all friends")
         };
-        let left = list.left.iter().find(|line| line.home == home.as_str()).ok_or_else(unknown)?;
+        let left = list.removed.iter().find(|line| line.home == home.as_str()).ok_or_else(unknown)?;
         if !delete_data {
             return Err(CommandError::new(format!(
                 "{home} is already removed; its backups are still here ({})",
@@ -224,8 +223,8 @@ mod tests {
         FriendList {
             items: vec![friend(Some(3 << 30))],
             invitation: None,
-            vault_trouble: None,
-            left: vec![left("bob", Some(2 << 30), false), left("carol", None, true)],
+            vault_error: None,
+            removed: vec![left("bob", Some(2 << 30), false), left("carol", None, true)],
         }
     }
 
@@ -277,7 +276,7 @@ mod tests {
         assert!(left.done().starts_with("The vault is deleting the backups of bob"), "{}", left.done());
         let error = RemovalTarget::of(&list, &home("dora"), true).err().unwrap().text;
         assert!(error.contains("dora is not a friend"), "{error}");
-        let rows: Vec<_> = list.left.iter().map(row).collect();
+        let rows: Vec<_> = list.removed.iter().map(row).collect();
         assert!(rows[0][1].contains("friend rm bob --delete-data") && rows[0][3] == "2.0 GiB", "{rows:?}");
         assert_eq!(
             (rows[1][1].as_str(), rows[1][3].as_str()),

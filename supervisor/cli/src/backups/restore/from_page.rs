@@ -18,7 +18,7 @@ pub fn restore_part(
     as_of: Option<&str>,
     deleted_since: Option<&str>,
 ) -> Result<(), CommandError> {
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let part = for_restore(paths, &state, service, part)?;
     let mut wish = RestoreOptions {
         path: Some(state.path_of_part(service, &part).map_err(|e| CommandError::new(e.problem().text))?),
@@ -39,16 +39,16 @@ pub fn restore_part(
 
 /// Sends a request, and waits until the restore has ended or makes no progress.
 pub fn carry_out(paths: &Paths, service: &ServiceName, ask: RestoreRequest) -> Result<(), CommandError> {
-    let before: State = client::ask(paths, request::State)?;
+    let before: State = client::call(paths, request::State)?;
     let request = request::Restore { service: service.clone(), ask: ask.clone() };
-    client::ask(paths, request).map_err(without_commands)?;
+    client::call(paths, request).map_err(without_commands)?;
     if let Some(replaced) = replaced_text(&before, service, &ask) {
         println!("{replaced}");
     }
     wait_until_visible(paths, service, &ask, &before)?;
 
     loop {
-        if let Some(result) = result(&client::ask(paths, request::State)?, service, &ask) {
+        if let Some(result) = result(&client::call(paths, request::State)?, service, &ask) {
             println!("{}", result?);
             return Ok(());
         }
@@ -82,7 +82,7 @@ fn result(
         return Some(Ok(format!("{}.", restore.file_sets().describe(service))));
     }
     let waits = "The restore has to wait. Its card says for what, and lets you cancel it.";
-    (!restore.trouble.is_empty()).then(|| Ok(waits.to_owned()))
+    (!restore.error.is_empty()).then(|| Ok(waits.to_owned()))
 }
 
 /// Removes the hints that name commands, which the page's reader can't run. A lack of quorum keeps its hint.

@@ -41,7 +41,7 @@ pub fn before_restore(state: &State, service: &ServiceName, ask: &RestoreRequest
         (RestoreRequest::Cancel, _) if state.backup_check(service).is_some() => {
             Some(before_loss("the replica"))
         }
-        (RestoreRequest::Undo, Some(RestoreStage::Swapped)) if has_mail(&restore?.wish) => Some(format!(
+        (RestoreRequest::Undo, Some(RestoreStage::Swapped)) if has_mail(&restore?.options) => Some(format!(
             "Phones and mail programs will drop the mail, events and contacts that are only in {}. The home sets them \
              aside, and another `--undo` brings them back. To keep a message in both, copy it to a local folder of a mail \
              program first.",

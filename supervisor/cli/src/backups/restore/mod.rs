@@ -106,7 +106,7 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
     let service = args.service;
     let path = match &args.part {
         Some(part) => {
-            let state: State = client::ask(paths, request::State)?;
+            let state: State = client::call(paths, request::State)?;
             let part = crate::apps::container_path::for_restore(paths, &state, &service, part)?;
             Some(state.path_of_part(&service, &part).map_err(|e| e.problem())?)
         }
@@ -141,7 +141,7 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
         RestoreRequest::Begin { wish }
     };
 
-    let before: State = client::ask(paths, request::State)?;
+    let before: State = client::call(paths, request::State)?;
     let must_confirm = !args.yes;
     warn_of_replaced_data(&before, &service, &ask, must_confirm)?;
     if args.keep && must_confirm {
@@ -154,7 +154,7 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
         confirm_empty_start(&service)?;
     }
 
-    client::ask(paths, request::Restore { service: service.clone(), ask: ask.clone() })?;
+    client::call(paths, request::Restore { service: service.clone(), ask: ask.clone() })?;
     if let Some(replaced) = replaced_text(&before, &service, &ask) {
         eprintln!("{replaced}");
     }
@@ -223,7 +223,7 @@ fn confirm_empty_start(service: &ServiceName) -> Result<(), CommandError> {
 
 /// Prints what a whole restore does with the files that the last one has set aside.
 pub(crate) fn mention_undecided(state: &State, service: &ServiceName) {
-    if let Some(undecided) = state.undecided_restore(service).filter(|it| it.wish.path.is_none()) {
+    if let Some(undecided) = state.undecided_restore(service).filter(|it| it.options.path.is_none()) {
         eprintln!(
             "The last restore has set aside {}. They stay there as an earlier set, which `--undo` no longer swaps back. To \
              get them back instead, run `thermidor restore {service} --undo` first.",
@@ -253,8 +253,8 @@ fn replaces_everything(state: &State, service: &ServiceName, ask: &RestoreReques
 /// Returns the message for a request that has taken the place of a restore that was still waiting.
 fn replaced_text(before: &State, service: &ServiceName, ask: &RestoreRequest) -> Option<String> {
     let RestoreRequest::Begin { wish } = ask else { return None };
-    let waiting = before.fetching_restore(service).filter(|waiting| waiting.wish != *wish)?;
-    let part = before.restored_part(service, &waiting.wish);
+    let waiting = before.fetching_restore(service).filter(|waiting| waiting.options != *wish)?;
+    let part = before.restored_part(service, &waiting.options);
     Some(format!("This takes the place of the earlier restore of {part}, which had not ended."))
 }
 
@@ -277,7 +277,7 @@ fn wait_until_visible(
     before: &State,
 ) -> Result<(), CommandError> {
     let began = Instant::now();
-    while !is_visible(service, ask, before, &client::ask(paths, request::State)?) {
+    while !is_visible(service, ask, before, &client::call(paths, request::State)?) {
         if began.elapsed() > REPLICATION_TIMEOUT {
             return Err(CommandError::new(
                 "the home carries this out, but this radiator hears nothing of it",
@@ -312,7 +312,7 @@ fn is_visible(service: &ServiceName, ask: &RestoreRequest, before: &State, now: 
 /// The last line of a restore that waits for `--keep` or `--undo`.
 fn swapped_text(state: &State, service: &ServiceName, restore: &Restore) -> String {
     let part =
-        restore.wish.path.as_ref().map(|path| format!(" at {}", state.part_in_container(service, path)));
+        restore.options.path.as_ref().map(|path| format!(" at {}", state.part_in_container(service, path)));
     let part = part.unwrap_or_default();
     let FileSets { used, aside } = restore.file_sets();
     // The text does not claim that the service runs, because it may not answer yet.
@@ -367,7 +367,7 @@ fn end_text(
             "{service} starts on its replica as it is. `thermidor backup ls {service}` lists the backups that may be \
              newer"
         ),
-        (RestoreRequest::Cancel, Some(restore)) if restore.stage.holds() => {
+        (RestoreRequest::Cancel, Some(restore)) if restore.stage.holds_service() => {
             format!("The restore of {service} is cancelled, and {service} starts with empty volumes")
         }
         (RestoreRequest::Cancel, Some(restore)) if restore.stage == RestoreStage::Merging => {
@@ -453,7 +453,7 @@ fn follow(
         let home = home(paths)?;
         let Some(line) = home.restores.iter().find(|r| r.service == service.as_str()) else {
             write_progress(bar.clear());
-            let now: State = client::ask(paths, request::State)?;
+            let now: State = client::call(paths, request::State)?;
             eprintln!("Done. {}.", end_text(service, ask, before, &now)?);
             return Ok(());
         };
@@ -472,7 +472,7 @@ fn follow(
         }
 
         if line.waits_for_a_person {
-            let now: State = client::ask(paths, request::State)?;
+            let now: State = client::call(paths, request::State)?;
             // This restore has ended before its swap, and the one before it is still undecided.
             if now.restore_since(before, service).is_none() {
                 eprintln!("Done. {}.", end_text(service, ask, before, &now)?);

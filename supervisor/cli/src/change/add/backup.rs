@@ -7,10 +7,10 @@ use super::new_service::FirstLogin;
 use super::password::Password;
 use super::{AddArgs, vault};
 use crate::backups::kit::{KitCommand, KitFormat};
-use crate::backups::place_login::{PlaceLogin, trusted_anew};
+use crate::backups::place_login::{PlaceLogin, renew_trust};
 use crate::backups::place_notes::{KEEPS_VERSIONS, keeps_versions};
 use crate::change::apply;
-use crate::change::edit::{change_for_page, elsewhere, takes_something_away};
+use crate::change::edit::{change_for_page, takes_something_away, terminal_only_error};
 use crate::console::server_certificate::ServerConsent;
 use crate::every_day::checks::print_step;
 use clap::Args;
@@ -42,7 +42,7 @@ pub struct BackupFlags {
 
 pub fn add(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
     let AddArgs { file, consent, .. } = args;
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let (old, _) = apply::validate(file, &HomeFile::complete(paths, file, &state, consent)?.text)?;
     let partner = args.backup.takes_turns_with.as_ref();
     let server_consent = if consent.yes { ServerConsent::Given } else { ServerConsent::NeedsYes };
@@ -55,10 +55,10 @@ pub fn add(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
         &state,
     )? {
         BackupTarget::Known(name) => {
-            let place = old.backup_places.get(&name).map(|place| trusted_anew(place, server_consent));
+            let place = old.backup_places.get(&name).map(|place| renew_trust(place, server_consent));
             (name, place.transpose()?.map(|place| PlaceLogin { place, password: None }))
         }
-        BackupTarget::NewPlace(name, address) => (name, Some(PlaceLogin::asked(address, server_consent)?)),
+        BackupTarget::NewPlace(name, address) => (name, Some(PlaceLogin::ask_for(address, server_consent)?)),
         BackupTarget::NewFriend => match new_friend(paths, args, &state)? {
             Some(name) => (name, None),
             None => return Ok(()),
@@ -74,7 +74,7 @@ pub fn add(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
 
     // The bucket's settings may have changed since it was new.
     if state.has_backups_at(&name)
-        && keeps_versions(paths, &client::ask(paths, request::State)?, &name) == Some(true)
+        && keeps_versions(paths, &client::call(paths, request::State)?, &name) == Some(true)
     {
         eprintln!("warning: {name} {KEEPS_VERSIONS}");
     }
@@ -83,7 +83,7 @@ pub fn add(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
     if args.no_wait {
         eprintln!("`thermidor backup ls` shows the progress.");
     } else {
-        backup_result = crate::backups::backup::order(paths, None, Some(name.clone()), BackupTask::Make);
+        backup_result = crate::backups::backup::run_task(paths, None, Some(name.clone()), BackupTask::Make);
         let is_disk =
             state.backup_place(&name).is_some_and(|it| matches!(it.address.kind(), PlaceKind::Folder(_)));
         if backup_result.is_err() && is_disk && state.has_backups_at(&name) {
@@ -137,8 +137,8 @@ fn declare(
     login: Option<PlaceLogin>,
 ) -> Result<(), CommandError> {
     let AddArgs { file, consent, .. } = args;
-    let state: State = client::ask(paths, request::State)?;
-    if let Some((reason, hint)) = state.why_no_backups(name)
+    let state: State = client::call(paths, request::State)?;
+    if let Some((reason, hint)) = state.no_backups_reason(name)
         && state.friends.contains_key(name)
     {
         return Err(CommandError::new(reason)
@@ -188,8 +188,8 @@ fn declare(
 
 /// Backs one service up to a place or friend that the home has already.
 pub fn from_page(paths: &Paths, service: &ServiceName, name: &HomeName) -> Result<(), CommandError> {
-    let state: State = client::ask(paths, request::State)?;
-    if let Some((reason, hint)) = state.why_no_backups(name) {
+    let state: State = client::call(paths, request::State)?;
+    if let Some((reason, hint)) = state.no_backups_reason(name) {
         return Err(CommandError::new(reason).with_hint(hint));
     }
 
@@ -208,7 +208,7 @@ pub fn from_page(paths: &Paths, service: &ServiceName, name: &HomeName) -> Resul
         let present = declared.spec.services.get(service).and_then(|it| it.backup.as_ref());
         let text = thermidor_yaml::with_backup_to(&declared.text, service.as_str(), name.as_str(), present)
             .ok_or_else(|| {
-            elsewhere(&format!("the page can't add `backup:` to the entry of {service}"))
+            terminal_only_error(&format!("the page can't add `backup:` to the entry of {service}"))
         })?;
         prepare_place(paths, &state, &declared.spec, name, None)?;
         Ok(text)

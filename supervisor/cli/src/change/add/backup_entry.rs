@@ -30,7 +30,7 @@ pub fn with_new_place(
         lines.push(format!("  takes_turns_with: {other}"));
     }
 
-    let grown = thermidor_yaml::extended(text, &[Entry { section: "backup_places", lines }]);
+    let grown = thermidor_yaml::with_entries(text, &[Entry { section: "backup_places", lines }]);
     let hint = "put each entry of `backup_places:` on a line of its own, and run this again";
     Ok(grown.ok_or_else(|| unsafe_form(file, hint.into()))?.0)
 }

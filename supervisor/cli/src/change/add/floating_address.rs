@@ -91,7 +91,7 @@ impl AddressFlag {
             Some(AddressChoice::Without) => None,
             Some(choice) => Some(address_from_flag(choice, state)?),
             None if !is_needed => None,
-            None if consent.is_asked() => ask_for_address(state)?,
+            None if consent.is_interactive() => ask_for_address(state)?,
             None => {
                 eprintln!(
                     "warning: {NO_ADDRESS_WARNING}: add `address:` to home.yaml, or pass `{FLAG} auto` to the next `add` or `mail setup`"
@@ -167,7 +167,7 @@ impl RadiatorLan {
 
         let has_all = |network: &LanNetwork| {
             let mut radiators = state.members.values().filter(|member| member.role == Role::Radiator);
-            radiators.all(|member| ipv4(member.address.ip()).is_some_and(|ip| network.has(ip)))
+            radiators.all(|member| ipv4(member.address.ip()).is_some_and(|ip| network.contains(ip)))
         };
         let network =
             own.filter_map(|own| Some(LanNetwork { own: ipv4(own.ip)?, prefix: own.prefix })).find(has_all);
@@ -182,7 +182,7 @@ impl RadiatorLan {
 
     /// Returns `address` in the form that home.yaml takes. Fails if it is outside the network, or a machine has it.
     fn checked(&self, address: Ipv4Addr) -> Result<String, UnfitAddress> {
-        if !self.network.has(address) {
+        if !self.network.contains(address) {
             return Err(UnfitAddress::Outside(address, self.network));
         }
         let free = if self.members.contains(&address) { None } else { self.first_free(&[address])? };

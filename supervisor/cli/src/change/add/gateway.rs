@@ -1,6 +1,6 @@
 //! `thermidor add gateway`: lets this home's vault pass connections on to a closed home.
 
-use super::new_service::remarked;
+use super::new_service::with_comment;
 use crate::console::question::{answer, answer_or_default};
 use clap::Args;
 use std::collections::BTreeSet;
@@ -90,9 +90,9 @@ impl NewPassage {
     pub fn vault_lines(&self, name: &str) -> Vec<String> {
         let mut lines = vec![
             format!("{name}:"),
-            remarked("  recipe: vault", "friends connect to port 7746"),
+            with_comment("  recipe: vault", "friends connect to port 7746"),
             "  settings:".into(),
-            remarked("    lend: 256m", "for each friend's backups"),
+            with_comment("    lend: 256m", "for each friend's backups"),
         ];
         lines.extend(self.addresses().map(|key| format!("    {}", key.line())));
         lines.extend(["    passes:".into(), format!("      {}: {}", self.home, self.terms)]);

@@ -83,7 +83,7 @@ impl<'a> HomeFile<'a> {
     pub fn proposal(&self, paths: &Paths, text: &str, consent: &Consent) -> Result<Proposal, CommandError> {
         let mut proposal = Proposal::of(paths, self.path, text.to_owned(), consent.keep_overrides)?;
         proposal.ensure_revision(self.revision)?;
-        proposal.note_borrowed(&self.borrowed);
+        proposal.record_borrowed(&self.borrowed);
         // Only a dry run has left the files as they were.
         if consent.dry_run {
             proposal.warn_if_old(paths, &self.text)?;
@@ -115,7 +115,7 @@ impl<'a> HomeFile<'a> {
         mut proposal: Proposal,
         secrets: &[(&FirstLogin, &Password)],
     ) -> Result<(), CommandError> {
-        let before: State = client::ask(paths, request::State)?;
+        let before: State = client::call(paths, request::State)?;
         let draft = self.draft(&proposal.text)?;
         let updates = proposal.changed_images(&Default::default())?;
         let copies = std::mem::take(&mut proposal.copies);
@@ -156,7 +156,7 @@ pub fn execute_with_secrets(
     if_unknown: Option<String>,
 ) -> Result<(), CommandError> {
     let set = |name: &str, value: Option<&str>| {
-        client::ask(paths, request::SetSecret { name: name.to_owned(), value: value.map(str::to_owned) })
+        client::call(paths, request::SetSecret { name: name.to_owned(), value: value.map(str::to_owned) })
             .map(drop)
     };
 
@@ -165,7 +165,7 @@ pub fn execute_with_secrets(
     let Err(refused) = sealed.and_then(|()| proposal.execute(paths)) else { return Ok(()) };
 
     // A response that came too late is no refusal, so the state shows whether the declaration was accepted.
-    let state: State = client::ask(paths, request::State).map_err(|unknown| match if_unknown {
+    let state: State = client::call(paths, request::State).map_err(|unknown| match if_unknown {
         Some(hint) => unknown.with_hint(hint),
         None => unknown,
     })?;
@@ -195,7 +195,7 @@ pub fn extended(
     old: &HomeSpec,
     new_service: &NewService,
 ) -> Result<(String, Vec<Addition>), CommandError> {
-    if let Some((new, additions)) = thermidor_yaml::extended(text, &new_service.entries) {
+    if let Some((new, additions)) = thermidor_yaml::with_entries(text, &new_service.entries) {
         let (spec, _) = apply::validate(file, &new)?;
         if thermidor_yaml::adds_only(old, &spec, &new_service.service) {
             return Ok((new, additions));

@@ -118,8 +118,8 @@ pub fn main(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
 
 fn add_recipe(paths: &Paths, recipe: Recipe, args: &AddArgs) -> Result<(), CommandError> {
     let limit = Duration::from_secs(duration_s(&args.give_up_after)?);
-    let state: State = client::ask(paths, request::State)?;
-    let home: HomeStatus = client::ask(paths, request::Status)?;
+    let state: State = client::call(paths, request::State)?;
+    let home: HomeStatus = client::call(paths, request::Status)?;
     let file = &args.file;
     let home_file = HomeFile::complete(paths, file, &state, &args.consent)?;
     let text = &home_file.text;
@@ -232,7 +232,8 @@ pub fn print_preflight(paths: &Paths, home: &HomeStatus, service: Option<&Servic
     }
 
     let needed = NeededPorts::of_services(service);
-    if let Some((report, own)) = checks::ask_peers(paths, &needed.to_try()).zip(firewall::own_address(paths))
+    if let Some((report, own)) =
+        checks::query_peers(paths, &needed.to_try()).zip(firewall::own_address(paths))
     {
         clock::check(&report.peers).print();
         firewall::check(&needed, own, &report.peers).iter().for_each(checks::Finding::print);

@@ -154,9 +154,11 @@ impl Recipe {
                 (yacy_lines(answers)?, Some(login), Endpoint::Page { port: 8090 }, 50)
             }
             Self::Jobs => {
-                let volumes =
-                    remarked(&format!("  volumes: [ \"{name}:{JOBS_DATA}\" ]"), "images, inputs and results");
-                let recipe = remarked("  recipe: jobs", "takes `thermidor job run`");
+                let volumes = with_comment(
+                    &format!("  volumes: [ \"{name}:{JOBS_DATA}\" ]"),
+                    "images, inputs and results",
+                );
+                let recipe = with_comment("  recipe: jobs", "takes `thermidor job run`");
                 (vec![format!("{name}:"), recipe, volumes], None, Endpoint::Jobs, 50)
             }
             Self::Gateway => {
@@ -168,7 +170,7 @@ impl Recipe {
         let mut entries = vec![Entry { section: "services", lines }];
         if !old.volumes.contains_key(name) {
             let size = size(name, state, home, wanted_gib);
-            let line = remarked(&format!("{name}: {{ size: {size} }}"), "it can grow, but not shrink");
+            let line = with_comment(&format!("{name}: {{ size: {size} }}"), "it can grow, but not shrink");
             entries.push(Entry { section: "volumes", lines: vec![line] });
         }
         let service = ServiceName::new(name)?;
@@ -177,21 +179,20 @@ impl Recipe {
 }
 
 /// Appends a comment to a line, aligned with the comments of other lines.
-#[deprecated = "remarked=>with_comment"]
-pub(super) fn remarked(line: &str, comment: &str) -> String {
+pub(super) fn with_comment(line: &str, comment: &str) -> String {
     format!("{line:<width$}# {comment}", width = COMMENTS_AT.max(line.chars().count() + 1))
 }
 
 fn mail_lines(name: &str, domain: &str, account: &str) -> Vec<String> {
     vec![
         format!("{name}:"),
-        remarked("  recipe: mail", "SMTP on 25, 465 and 587, IMAP on 993"),
+        with_comment("  recipe: mail", "SMTP on 25, 465 and 587, IMAP on 993"),
         "  settings:".into(),
-        remarked(&format!("    domain: {domain}"), &format!("its MX record names mail.{domain}")),
-        remarked("    dots_in_folders: true", "allows names such as Dr. Weber"),
+        with_comment(&format!("    domain: {domain}"), &format!("its MX record names mail.{domain}")),
+        with_comment("    dots_in_folders: true", "allows names such as Dr. Weber"),
         "    accounts:".into(),
         account_line(account, ""),
-        remarked(&format!("  volumes: [ \"{name}:/srv/mail\" ]"), "mailboxes, queue and keys"),
+        with_comment(&format!("  volumes: [ \"{name}:/srv/mail\" ]"), "mailboxes, queue and keys"),
     ]
 }
 
@@ -221,13 +222,13 @@ fn yacy_lines(answers: &AddAnswers) -> Result<Vec<String>, CommandError> {
     )?;
 
     let mut lines =
-        vec!["yacy:".into(), remarked("  recipe: yacy", "a web page on port 8090"), "  settings:".into()];
-    lines.push(remarked("    password: secret:yacy", "of the login admin"));
+        vec!["yacy:".into(), with_comment("  recipe: yacy", "a web page on port 8090"), "  settings:".into()];
+    lines.push(with_comment("    password: secret:yacy", "of the login admin"));
     lines.push(format!("    network: {network}"));
     if let Some(url) = site {
         lines.push(format!("    sites: [ {} ]", quoted(&url)));
     }
-    lines.push(remarked("  heat: elastic", "it crawls while heat is wanted"));
+    lines.push(with_comment("  heat: elastic", "it crawls while heat is wanted"));
     lines.push("  volumes: [ \"yacy:/opt/yacy_search_server/DATA\" ]".into());
     Ok(lines)
 }

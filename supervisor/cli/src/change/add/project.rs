@@ -3,7 +3,7 @@
 use super::AddArgs;
 use super::home_file::{HomeFile, unsafe_form};
 use super::kept_app::has_volume_of_service;
-use super::new_service::{remarked, size};
+use super::new_service::{size, with_comment};
 use super::store_app::SIZE_GIB;
 use crate::apps::import;
 use crate::arguments::refused;
@@ -35,7 +35,7 @@ pub fn add(paths: &Paths, given: &Path, args: &AddArgs) -> Result<(), CommandErr
     let home_folder = folder_of(file)?;
 
     // The same command goes on with an import that was declined or interrupted.
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let is_declared = state.declared_app(&name).is_some_and(|app| {
         resolve(&home_folder, &app.folder).canonicalize().is_ok_and(|folder| folder == project.folder)
     });
@@ -71,9 +71,9 @@ pub fn add(paths: &Paths, given: &Path, args: &AddArgs) -> Result<(), CommandErr
     }
 
     // Only a plan knows how much data will arrive, and the volume has to hold that.
-    let status = client::ask(paths, request::Status)?;
+    let status = client::call(paths, request::Status)?;
     let entry_for = |wanted_gib| {
-        let size = remarked(
+        let size = with_comment(
             &format!("size: {}", size(name.as_str(), &state, &status, wanted_gib)),
             "it can grow, but not shrink",
         );
@@ -174,7 +174,7 @@ fn has_key(lines: &[String], key: &str) -> bool {
 
 fn with_app(file: &Path, text: &str, lines: Vec<String>) -> Result<String, CommandError> {
     let hint = "write `apps:` on a line of its own, with nothing but apps below it; each `--with` takes one 'KEY: VALUE'";
-    let extended = thermidor_yaml::extended(text, &[Entry { section: "apps", lines }]);
+    let extended = thermidor_yaml::with_entries(text, &[Entry { section: "apps", lines }]);
     extended.map(|(text, _)| text).ok_or_else(|| unsafe_form(file, hint.into()))
 }
 

@@ -2,7 +2,7 @@
 
 use super::new_service::Endpoint;
 use crate::arguments::runtime;
-use crate::console::outcome::line;
+use crate::console::outcome::service_line;
 use crate::console::output::print_line;
 use crate::every_day::checks::{print_obstacle, print_step};
 use std::net::{IpAddr, SocketAddr};
@@ -64,7 +64,7 @@ impl StartupWait<'_> {
         let mut is_printed = false;
 
         loop {
-            let home: Result<HomeStatus, CommandError> = client::ask(self.paths, request::Status);
+            let home: Result<HomeStatus, CommandError> = client::call(self.paths, request::Status);
             let obstacle = match &home {
                 Err(refused) => Obstacle::transient(&refused.text, refused.hint.clone()),
                 Ok(home) => {
@@ -145,7 +145,7 @@ impl StartupWait<'_> {
                 Endpoint::AfterPairing(steps) => Ok(steps.clone()),
                 Endpoint::Mail { hostname } => {
                     // The certificate is made after the service is declared.
-                    let state = client::ask(self.paths, request::State).map_err(|e| e.to_string())?;
+                    let state = client::call(self.paths, request::State).map_err(|e| e.to_string())?;
                     let signers_pem = state.own_certificate_signers(hostname);
                     self.mail(ip, hostname, &signers_pem).await.map_err(|e| e.to_string())
                 }
@@ -179,7 +179,7 @@ pub fn address(home: &HomeStatus, service: &ServiceName) -> Option<IpAddr> {
     if let Some(floating) = &home.address {
         return floating.holder.as_ref().and_then(|_| floating.address.split('/').next()?.parse().ok());
     }
-    let active = line(home, service.as_str())?.active.as_ref()?;
+    let active = service_line(home, service.as_str())?.active.as_ref()?;
     let radiator = home.radiators.iter().find(|radiator| radiator.name == *active)?;
     Some(radiator.address.as_ref()?.parse::<SocketAddr>().ok()?.ip())
 }
@@ -193,14 +193,14 @@ fn service_problems(home: &HomeStatus, service: &ServiceName) -> Vec<(ProblemCod
 }
 
 fn is_started(home: &HomeStatus, service: &ServiceName) -> bool {
-    line(home, service.as_str())
+    service_line(home, service.as_str())
         .is_some_and(|line| matches!(line.state, ServiceState::Runs | ServiceState::Sick))
 }
 
 /// Returns the steps that are done, in their order: image, volume, start. With `awaits_all_replicas` the volume is
 /// done only once all its replicas are.
 fn steps(home: &HomeStatus, service: &ServiceName, awaits_all_replicas: bool) -> Vec<String> {
-    let Some(service_line) = line(home, service.as_str()) else { return vec![] };
+    let Some(service_line) = service_line(home, service.as_str()) else { return vec![] };
     let image =
         (!service_line.ready.is_empty()).then(|| format!("image ready on {}", service_line.ready.join(", ")));
     let volumes: Vec<&VolumeLine> = home.volumes.iter().filter(|v| v.service == service_line.name).collect();
@@ -252,7 +252,7 @@ impl Obstacle {
 }
 
 fn obstacle(home: &HomeStatus, service: &ServiceName) -> Obstacle {
-    let Some(service_line) = line(home, service.as_str()) else {
+    let Some(service_line) = service_line(home, service.as_str()) else {
         return Obstacle::transient("the home has not planned it yet", None);
     };
     // Problems with these codes have the planner's sentence, and what a person can do.

@@ -2,7 +2,7 @@
 
 use super::home_file::{HomeFile, execute_with_secrets, unsafe_form};
 use super::kept_app::{KeptApp, has_volume_of_service};
-use super::new_service::{remarked, size};
+use super::new_service::{size, with_comment};
 use crate::arguments::refused;
 use crate::change::apply::{self, Proposal};
 use crate::every_day::checks::print_step;
@@ -11,7 +11,7 @@ use std::path::Path;
 use thermidor_api::{CommandError, client, request};
 use thermidor_app_store::{AppChoices, NewFolder, NewProject, StoreEntry};
 use thermidor_host::paths::Paths;
-use thermidor_model::spec::web_types::published;
+use thermidor_model::spec::web_types::published_ports;
 use thermidor_model::spec::{HomeSpec, WEB_HTTP, WEB_HTTPS};
 use thermidor_model::{ServiceName, State};
 use thermidor_services::recipe;
@@ -77,7 +77,7 @@ pub fn choices(
     state: &State,
 ) -> Result<AppChoices, CommandError> {
     let of_services = old.services.values().flat_map(recipe::ports).map(|port| port.published);
-    let of_apps = old.services.values().flat_map(published).map(|(_, port)| port.published);
+    let of_apps = old.services.values().flat_map(published_ports).map(|(_, port)| port.published);
     let mut taken_ports: BTreeSet<u16> = of_services.chain(of_apps).collect();
     let server = old.web_server().map(|(_, server, _)| server);
     if server.is_none() && site.is_some() {
@@ -139,19 +139,20 @@ impl NewApp {
         }
 
         let name = choices.name;
-        let size = size(name.as_str(), state, &client::ask(paths, request::Status)?, SIZE_GIB);
+        let size = size(name.as_str(), state, &client::call(paths, request::Status)?, SIZE_GIB);
         if old.backup.inherited.is_none() && old.services.values().all(|service| service.backup.is_none()) {
             project
                 .notes
                 .push("It gets no backup yet: `thermidor add backup` backs up the whole home.".into());
         }
 
-        let own = [remarked(&format!("size: {size}"), "it can grow, but not shrink")];
+        let own = [with_comment(&format!("size: {size}"), "it can grow, but not shrink")];
         let mut lines = vec![format!("{name}:")];
         lines.extend(project.lines.iter().chain(&own).map(|line| format!("  {line}")));
         let hint = "write `apps:` on a line of its own, with each app below it";
-        let (text, _) = thermidor_yaml::extended(text, &[Entry { section: "apps", lines: lines.clone() }])
-            .ok_or_else(|| unsafe_form(Path::new("home.yaml"), hint.into()))?;
+        let (text, _) =
+            thermidor_yaml::with_entries(text, &[Entry { section: "apps", lines: lines.clone() }])
+                .ok_or_else(|| unsafe_form(Path::new("home.yaml"), hint.into()))?;
         Ok(Self { name, project, lines, text, is_kept: kept.is_some() })
     }
 
@@ -176,7 +177,7 @@ impl NewApp {
     /// Describes the access for which the app needs consent, if any. The app's folder is beside `file` for a moment.
     pub fn demands(&mut self, file: &Path) -> Result<Option<String>, CommandError> {
         let _folder = self.folder_beside(file)?;
-        apply::without_excerpts(file, &self.text)?;
+        apply::validate_briefly(file, &self.text)?;
         self.project.demand_shared_networks(&self.name, &apply::validate(file, &self.text)?.0);
         let list: String = self.project.demands.iter().flat_map(|demand| ["\n  ", demand]).collect();
         Ok((!list.is_empty()).then(|| {
@@ -210,7 +211,7 @@ impl NewApp {
         if let Some(((file, folder), draft)) = own.zip(draft) {
             folder.keep();
             draft.save()?;
-            crate::change::home_yaml::note_applied(paths, file.path, &self.text);
+            crate::change::home_yaml::record_applied(paths, file.path, &self.text);
             print_step(&format!(
                 "declared, and written to {} and the folder {} beside it",
                 file.path.display(),
@@ -222,7 +223,7 @@ impl NewApp {
 
     fn seal_and_apply(&self, paths: &Paths, proposal: Proposal) -> Result<(), CommandError> {
         let secrets = &self.project.secrets;
-        let before: State = client::ask(paths, request::State)?;
+        let before: State = client::call(paths, request::State)?;
         if secrets.keys().any(|name| before.secrets.contains_key(name)) {
             return Err(CommandError::new(format!(
                 "another command is adding {}; this one has changed nothing",

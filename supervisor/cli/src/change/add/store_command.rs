@@ -87,7 +87,7 @@ pub fn add(paths: &Paths, id: &str, args: &AddArgs) -> Result<(), CommandError> 
         return Err(usage_error(format!("`--with` is for a Compose project, as in `thermidor add ./{id}`")));
     }
 
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let home_file = HomeFile::complete(paths, file, &state, consent)?;
     let (old, _) = apply::validate(file, &home_file.text)?;
     let entry = flags.stores(paths, &home_file).and_then(|stores| stores.entry(id)).map_err(|error| {
@@ -171,7 +171,7 @@ impl StoreFlags {
     }
 
     pub fn print_list(&self, paths: &Paths, file: &Path, query: &str) -> Result<(), CommandError> {
-        let home_file = HomeFile::of(file, &client::ask(paths, request::State)?)?;
+        let home_file = HomeFile::of(file, &client::call(paths, request::State)?)?;
         let apps = self.stores(paths, &home_file)?.search(query)?;
         if apps.is_empty() {
             eprintln!("No app matches `{query}`.")

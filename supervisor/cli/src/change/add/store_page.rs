@@ -21,7 +21,7 @@ use thermidor_model::spec::HomeSpec;
 const LISTING_MAX_BYTES: usize = 60 << 10;
 
 fn stores(paths: &Paths, state: &State) -> Result<Stores, CommandError> {
-    let folder = client::ask(paths, request::Sources)?.map(|sources| sources.folder).unwrap_or_default();
+    let folder = client::call(paths, request::Sources)?.map(|sources| sources.folder).unwrap_or_default();
     Stores::of_home(paths, state.declared.as_ref().map_or("", |it| &it.text), Path::new(&folder))
 }
 
@@ -30,7 +30,7 @@ fn print_compact(value: &impl serde::Serialize) -> Result<(), CommandError> {
 }
 
 pub fn search(paths: &Paths, query: &str) -> Result<(), CommandError> {
-    let apps = stores(paths, &client::ask(paths, request::State)?)?.search(query)?;
+    let apps = stores(paths, &client::call(paths, request::State)?)?.search(query)?;
     let mut size = 0;
     let fits = |app: &StoreApp| {
         size += serde_json::json!(app).to_string().len() + 1;
@@ -40,7 +40,7 @@ pub fn search(paths: &Paths, query: &str) -> Result<(), CommandError> {
 }
 
 pub fn offer(paths: &Paths, id: &str) -> Result<(), CommandError> {
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let services = state.spec().into_iter().flat_map(|home| &home.services);
     let folders = services.filter(|(_, service)| service.app.as_ref().is_some_and(|app| app.is_folder));
     let shared_folders = folders.map(|(name, _)| name.to_string()).collect();
@@ -77,7 +77,7 @@ pub fn add(paths: &Paths, order: AppOrder, is_final: bool) -> Result<(), Command
     lock.try_lock()
         .map_err(|_| CommandError::new("another app is being added").with_hint("try again when it runs"))?;
 
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let entry = stores(paths, &state)?.entry(&order.id)?;
     let changed = |what: &str| {
         CommandError::new(format!("{what} has changed meanwhile; nothing was added"))

@@ -33,7 +33,7 @@ struct Offer {
 
 pub fn add(paths: &Paths, args: &AddArgs) -> Result<(), CommandError> {
     let AddArgs { file, consent, .. } = args;
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let home_file = HomeFile::complete(paths, file, &state, consent)?;
     let (old, _) = apply::validate(file, &home_file.text)?;
     let offers = offers(&old, &state);
@@ -105,7 +105,7 @@ fn offers(spec: &HomeSpec, state: &State) -> Vec<Offer> {
     });
 
     let friends = state.friends.keys().map(|name| {
-        let (remark, may_serve) = match state.why_no_backups(name) {
+        let (remark, may_serve) = match state.no_backups_reason(name) {
             Some((reason, _)) => (format!("can't serve: {reason}"), false),
             None => ("a friend".to_owned(), true),
         };

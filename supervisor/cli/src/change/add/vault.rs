@@ -2,7 +2,7 @@
 
 use super::gateway::vault_in;
 use super::home_file::{HomeFile, extended};
-use super::new_service::{Endpoint, NewService, remarked};
+use super::new_service::{Endpoint, NewService, with_comment};
 use crate::change::apply::{self, Consent};
 use crate::console::outcome::{self, Wait};
 use crate::console::question::answer;
@@ -27,7 +27,7 @@ pub fn add(
     [public, lend]: [Option<&str>; 2],
     consent: &Consent,
 ) -> Result<(), CommandError> {
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let home_file = HomeFile::complete(paths, file, &state, consent)?;
     let (old, _) = apply::validate(file, &home_file.text)?;
 
@@ -48,7 +48,7 @@ pub fn add(
             .filter(|bytes| (1 << 20..1 << 50).contains(bytes))
             .ok_or(format!("`{given}` is not a size such as 50g"))
     })?;
-    settings.push(remarked(&format!("    lend: {}", exact_size_text(lent)), "to each friend"));
+    settings.push(with_comment(&format!("    lend: {}", exact_size_text(lent)), "to each friend"));
 
     let head = vec![format!("{NAME}:"), "  recipe: vault".into(), "  settings:".into()];
     let lines = [head, settings, vec![format!("  volumes: [ \"{NAME}:{}\" ]", recipe::vault::DATA)]].concat();
@@ -56,7 +56,8 @@ pub fn add(
     if !old.volumes.contains_key(NAME) {
         // The file system needs some of the volume's space.
         let size = (lent / 5 * 12 * state.friends.len().max(1) as u64).div_ceil(1 << 30);
-        let line = remarked(&format!("{NAME}: {{ size: {size}g }}"), "deleted backups stay for two weeks");
+        let line =
+            with_comment(&format!("{NAME}: {{ size: {size}g }}"), "deleted backups stay for two weeks");
         entries.push(Entry { section: "volumes", lines: vec![line] });
     }
 

@@ -4,7 +4,7 @@ use super::edited_folders::FollowedApp;
 use super::side_by_side;
 use crate::apps::compose_project::{ProjectEngine, project_socket};
 use crate::apps::data_copy::{
-    COPY_PATIENCE, CopyConnection, record_copied, say, warn_of_kept, warn_of_skipped,
+    COPY_TIMEOUT, CopyConnection, print_notice, record_copied, warn_of_kept, warn_of_skipped,
 };
 use crate::arguments::refused;
 use anyhow::Context as _;
@@ -314,12 +314,12 @@ fn project_of(paths: &Paths, app: &AppSpec, base: &Path) -> anyhow::Result<Compo
 impl PendingCopy {
     fn run(self, paths: &Paths, shown_bytes: u64) -> anyhow::Result<()> {
         let Self { name, mut copy, app } = self;
-        say(&format!(
+        print_notice(&format!(
             "Copying the data of {name}, {}. After an interruption `thermidor apply` goes on.\n",
             bytes(copy.bytes())
         ));
 
-        let mut connection = CopyConnection::waiting(paths, &name, shown_bytes, COPY_PATIENCE);
+        let mut connection = CopyConnection::waiting(paths, &name, shown_bytes, COPY_TIMEOUT);
         connection.require_room_for(&copy);
         let copied = copy.at_rest(&mut connection);
         connection.end_stage();
@@ -327,7 +327,7 @@ impl PendingCopy {
         copied.with_context(|| format!("{name} still waits for its data"))?;
 
         record_copied(paths, &name, &app, &copy);
-        say(&format!("{name} has its data.\n"));
+        print_notice(&format!("{name} has its data.\n"));
         Ok(())
     }
 }
@@ -336,7 +336,7 @@ impl PendingCopies {
     /// One app's failure does not hold up the others.
     pub fn run(self, paths: &Paths) -> Result<(), CommandError> {
         for name in &self.imports {
-            say(&format!(
+            print_notice(&format!(
                 "{name} waits for its data: run `thermidor import {name}`, or add `--start-empty` to start it without that data.\n"
             ));
         }

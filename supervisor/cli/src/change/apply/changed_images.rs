@@ -71,11 +71,11 @@ impl ChangedImages {
                 return Err(restore_conflict_error(&name));
             }
 
-            let obstacle = state.why_no_update(&name, &spec.services[&name]);
+            let obstacle = state.no_update_reason(&name, &spec.services[&name]);
             // A service that could have no snapshot even without this declaration gains nothing from a separate
             // `apply`.
             let could_have_snapshot =
-                state.declared_service(&name).is_some_and(|was| state.why_no_update(&name, was).is_none());
+                state.declared_service(&name).is_some_and(|was| state.no_update_reason(&name, was).is_none());
             let (note, order) = match &obstacle {
                 Some(reason) if could_have_snapshot && !args.no_snapshot => {
                     return Err(apply_separately_error(&name, reason));

@@ -15,9 +15,9 @@ mod tests;
 
 use super::certificates;
 use crate::change::home_yaml::borrowed_files::BorrowedFiles;
-use crate::change::home_yaml::local_files::{LocalFiles, missing_projects, whole};
-use crate::change::home_yaml::replaced_versions::note_replaced;
-use crate::change::home_yaml::{HomeCopy, note_revision};
+use crate::change::home_yaml::local_files::{LocalFiles, absolute_path, missing_projects};
+use crate::change::home_yaml::replaced_versions::record_replaced;
+use crate::change::home_yaml::{HomeCopy, record_revision};
 use crate::console::outcome::{self, Wait};
 use crate::console::question::{can_ask, ensure_confirmed};
 use crate::console::text_file;
@@ -47,8 +47,7 @@ use thermidor_network::PortHolder;
 use thermidor_services::recipe;
 use thermidor_yaml::{Difference, FormerDeclaration, Kind, Notice};
 
-#[deprecated = "STALE=>STALE_MESSAGE"]
-pub const STALE: &str = "home.yaml was changed from elsewhere meanwhile; nothing was changed";
+pub const STALE_MESSAGE: &str = "home.yaml was changed from elsewhere meanwhile; nothing was changed";
 
 #[derive(Debug, Args)]
 pub struct ApplyArgs {
@@ -84,8 +83,7 @@ pub struct Consent {
 
 impl Consent {
     /// Whether a person is asked for the values that no flag gives. Otherwise they have their defaults.
-    #[deprecated = "is_asked=>is_interactive"]
-    pub fn is_asked(&self) -> bool {
+    pub fn is_interactive(&self) -> bool {
         can_ask() && !self.yes && !self.dry_run
     }
 }
@@ -166,7 +164,7 @@ pub fn carry_out(
     let sends_early = early.sends_files();
     if sends_early {
         edited_folders::ensure_acceptable(
-            &client::ask(paths, request::State)?,
+            &client::call(paths, request::State)?,
             &proposal.spec,
             proposal.revision(),
         )?;
@@ -205,7 +203,7 @@ pub fn carry_out(
 /// Points to the home's copy of a file that this machine lacks.
 fn with_hint_of_sources(paths: &Paths, reader: &HomeReader<'_>, error: CommandError) -> CommandError {
     // Errors in the file are reported without a daemon too.
-    match client::ask(paths, request::Sources) {
+    match client::call(paths, request::Sources) {
         Ok(Some(kept)) if reader.has_missed_one_of(&kept) => error
             .with_hint("the home keeps the files that were applied last: `thermidor home-yaml --update` adds those that are missing here"),
         _ => error,
@@ -258,7 +256,7 @@ impl Proposal {
     /// Checks a text as the content of a file, which may not have it yet, and compares it with the home. Targets that
     /// people have set stay, except in a room whose `comfort:` the text changes.
     pub fn of(paths: &Paths, file: &Path, text: String, keep_overrides: bool) -> Result<Self, CommandError> {
-        let state: Result<State, CommandError> = client::ask(paths, request::State);
+        let state: Result<State, CommandError> = client::call(paths, request::State);
         let borrowed = match &state {
             Ok(state) => borrow_projects(paths, state, file, &text)?,
             Err(_) => BorrowedFiles::default(),
@@ -285,9 +283,9 @@ impl Proposal {
         contexts.retain(|hash, _| !is_here(hash.as_str()));
 
         let keys = certificates::read_keys(file, &text, &spec)?;
-        let kept_sources = if is_witness(paths) { None } else { client::ask(paths, request::Sources)? };
+        let kept_sources = if is_witness(paths) { None } else { client::call(paths, request::Sources)? };
         if let Some((kept, declared)) = kept_sources.as_ref().zip(state.declared.as_ref()) {
-            note_replaced(&mut sources, &text, kept, &declared.text);
+            record_replaced(&mut sources, &text, kept, &declared.text);
         }
 
         let hides_values =
@@ -306,7 +304,7 @@ impl Proposal {
         spec.keep_folders_unprotected(old);
 
         // Compare the declaration with the home.
-        let home: HomeStatus = client::ask(paths, request::Status)?;
+        let home: HomeStatus = client::call(paths, request::Status)?;
         let ended_targets = if keep_overrides { Vec::new() } else { state.targets_ended_by(&spec) };
         let mut difference = compare(old, &spec, &state, &home, &ended_targets);
         folders.changes.extend(hidden_data::changes(paths, &state, &spec));
@@ -340,7 +338,7 @@ impl Proposal {
             followed: folders.followed,
             edits: EditedFolders::default(),
         };
-        proposal.note_borrowed(&borrowed);
+        proposal.record_borrowed(&borrowed);
         Ok(proposal)
     }
 
@@ -371,9 +369,8 @@ impl Proposal {
         true
     }
 
-    #[deprecated = "note_borrowed=>record_borrowed"]
-    pub fn note_borrowed(&mut self, borrowed: &BorrowedFiles) {
-        let is_borrowed = |path: &Path| whole(path).is_ok_and(|it| borrowed.paths().contains(&it));
+    pub fn record_borrowed(&mut self, borrowed: &BorrowedFiles) {
+        let is_borrowed = |path: &Path| absolute_path(path).is_ok_and(|it| borrowed.paths().contains(&it));
         for app in self.followed.iter_mut().filter(|app| is_borrowed(&app.project)) {
             app.folders.clear();
             self.from_home.push(app.name.clone());
@@ -385,7 +382,7 @@ impl Proposal {
 
     /// Warns if the files may be older than the home's. `text` is the home.yaml before a command has added to it.
     pub fn warn_if_old(&self, paths: &Paths, text: &str) -> Result<(), CommandError> {
-        old_copy::of_all(paths, &self.state, &self.file, text)?
+        old_copy::outdated_warning(paths, &self.state, &self.file, text)?
             .iter()
             .for_each(|warning| eprintln!("warning: {}", warning.message));
         Ok(())
@@ -404,7 +401,7 @@ impl Proposal {
         if self.difference.refusals.is_empty() && !is_witness(paths) {
             self.edits = EditedFolders::find(paths, &self.state, &self.followed, &args.overwrite);
         }
-        self.edits.settle(args.consent.is_asked())
+        self.edits.settle(args.consent.is_interactive())
     }
 
     /// Prints the changes, and to stderr what is missing and why the home refuses them. `pending_secrets` names the
@@ -506,7 +503,7 @@ impl Proposal {
         if self.revision() == made_from {
             Ok(())
         } else {
-            Err(CommandError::new(STALE).with_hint("try again"))
+            Err(CommandError::new(STALE_MESSAGE).with_hint("try again"))
         }
     }
 
@@ -560,7 +557,7 @@ impl Proposal {
         // Passing build contexts to the other radiators may take minutes.
         client::wait_for(paths, apply)?;
 
-        note_revision(paths, &self.file, &self.text, revision_was + 1);
+        record_revision(paths, &self.file, &self.text, revision_was + 1);
         certificates::delete_unused(paths, &self.state, &self.keys)
     }
 
@@ -596,7 +593,7 @@ impl Proposal {
             eprintln!("The home keeps a sealed copy of these files now.");
         }
 
-        note_revision(paths, &file, &text, revision);
+        record_revision(paths, &file, &text, revision);
         true
     }
 }
@@ -617,8 +614,7 @@ pub fn validate(file: &Path, text: &str) -> Result<(HomeSpec, Vec<Notice>), Comm
 }
 
 /// Fails with the errors of a text, without the lines around them, which may have passwords.
-#[deprecated = "without_excerpts=>validate_briefly"]
-pub fn without_excerpts(file: &Path, text: &str) -> Result<(), CommandError> {
+pub fn validate_briefly(file: &Path, text: &str) -> Result<(), CommandError> {
     HomeReader::new(file)?.check_briefly(text)
 }
 

@@ -18,8 +18,7 @@ pub struct Warning {
 }
 
 /// Returns a warning if home.yaml or a file of its projects is older than the home's, or may be.
-#[deprecated = "of_all=>outdated_warning"]
-pub fn of_all(
+pub fn outdated_warning(
     paths: &Paths,
     state: &State,
     file: &Path,
@@ -77,8 +76,8 @@ pub fn offer_update(
     consent: &super::Consent,
 ) -> Result<(String, Option<String>), CommandError> {
     // Errors in the file are reported without a daemon too, and the missing daemon after them.
-    let Ok(state) = client::ask(paths, request::State) else { return Ok((text, None)) };
-    match of_all(paths, &state, file, &text)? {
+    let Ok(state) = client::call(paths, request::State) else { return Ok((text, None)) };
+    match outdated_warning(paths, &state, file, &text)? {
         Some(Warning { message, is_certain: true }) => eprintln!("warning: {message}"),
         doubt => return Ok((text, doubt.map(|it| it.message))),
     }
@@ -168,7 +167,7 @@ mod tests {
         );
         assert_eq!(warning(&state, "a: 1\nb: 1\n"), None, "it only adds to the home's");
 
-        LocalFiles::of(&HomeCopy::without_files(&paths, &state), &file).unwrap().note("a: 1\n").unwrap();
+        LocalFiles::of(&HomeCopy::without_files(&paths, &state), &file).unwrap().record("a: 1\n").unwrap();
         state.declared.as_mut().unwrap().revision += 1;
         assert_eq!(warning(&state, "a: 2\n"), None, "it is an edit of the present text");
 

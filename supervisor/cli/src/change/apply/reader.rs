@@ -1,6 +1,6 @@
 //! Reads a home.yaml with the files and variables that it leads to, and remembers which those were.
 
-use crate::change::home_yaml::local_files::whole;
+use crate::change::home_yaml::local_files::absolute_path;
 use crate::standard_streams::write_rendered;
 
 use crate::console::text_file;
@@ -143,7 +143,7 @@ impl<'a> HomeReader<'a> {
         self.read
             .borrow()
             .keys()
-            .any(|path| whole(&self.folder.join(path)).is_ok_and(|it| it.starts_with(folder)))
+            .any(|path| absolute_path(&self.folder.join(path)).is_ok_and(|it| it.starts_with(folder)))
     }
 
     /// Whether the reader has failed to read one of the files that the home keeps.

@@ -50,8 +50,7 @@ pub struct LocalFiles<'a> {
     known: CommonVersions,
 }
 
-#[deprecated = "whole=>absolute_path"]
-pub fn whole(path: &Path) -> Result<PathBuf, CommandError> {
+pub fn absolute_path(path: &Path) -> Result<PathBuf, CommandError> {
     std::path::absolute(path).map(|path| cleaned(&path)).map_err(refused)
 }
 
@@ -63,7 +62,7 @@ fn write_error(path: &Path) -> impl Fn(std::io::Error) -> CommandError {
 fn projects(state: &State, file: &Path) -> Vec<PathBuf> {
     let apps =
         state.spec().into_iter().flat_map(|spec| spec.services.values()).filter_map(|it| it.app.as_ref());
-    apps.filter_map(|app| whole(&resolve(file.parent()?, &app.folder)).ok()).collect()
+    apps.filter_map(|app| absolute_path(&resolve(file.parent()?, &app.folder)).ok()).collect()
 }
 
 pub fn missing_projects(state: &State, file: &Path) -> Vec<PathBuf> {
@@ -90,7 +89,7 @@ pub fn lacking_lines(own: &str, home_text: &str) -> usize {
 
 /// Returns the revision at which these files were last found up to date, without reading any of them.
 pub fn known_revision(paths: &Paths, state: &State, file: &Path) -> Option<u64> {
-    CommonVersions::load(paths, state).revisions.remove(&whole(file).ok()?)
+    CommonVersions::load(paths, state).revisions.remove(&absolute_path(file).ok()?)
 }
 
 /// Whether the home has not changed since these files were last found up to date.
@@ -102,7 +101,7 @@ impl<'a> LocalFiles<'a> {
     pub fn of(copy: &'a HomeCopy<'_>, file: &Path) -> Result<Self, CommandError> {
         let paths = copy.paths;
         let state = copy.state;
-        let file = whole(file)?;
+        let file = absolute_path(file)?;
         let mut entries = BTreeMap::new();
         if let Some(tree) = &copy.tree {
             let others = tree.entries.iter().filter(|(path, _)| path.as_path() != Path::new(&tree.name));
@@ -325,8 +324,7 @@ impl<'a> LocalFiles<'a> {
     }
 
     /// Records that home.yaml has all of this text of the home, and which of the other files are the home's.
-    #[deprecated = "note=>record"]
-    pub fn note(mut self, text: &str) -> Result<(), CommandError> {
+    pub fn record(mut self, text: &str) -> Result<(), CommandError> {
         for (path, entry) in &self.entries {
             if let EntryBody::File(bytes) = &entry.body
                 && entry.is_at(path)
@@ -396,7 +394,7 @@ impl<'a> LocalFiles<'a> {
             eprintln!("{} {}", path.display(), self.difference_reason(path));
         }
 
-        self.note(home_text)?;
+        self.record(home_text)?;
         Ok(is_clean)
     }
 
@@ -498,7 +496,7 @@ mod tests {
 
     #[test]
     fn a_fresh_copy_of_a_replaced_version_is_outdated_and_can_be_brought_back_after_an_update() {
-        use crate::change::home_yaml::replaced_versions::note_replaced;
+        use crate::change::home_yaml::replaced_versions::record_replaced;
         let dir = tempfile::tempdir().unwrap();
         let paths = Paths::of(dir.path());
         let mut state = thermidor_model::testing::home_of(1);
@@ -512,9 +510,9 @@ mod tests {
         let mut second = version(2);
         let mut third = version(3);
         let mut again = version(3);
-        note_replaced(&mut second, "a: 2\n", &version(1), "a: 1\n");
-        note_replaced(&mut third, "a: 3\n", &second, "a: 2\n");
-        note_replaced(&mut again, "a: 3\n", &third, "a: 3\n");
+        record_replaced(&mut second, "a: 2\n", &version(1), "a: 1\n");
+        record_replaced(&mut third, "a: 3\n", &second, "a: 2\n");
+        record_replaced(&mut again, "a: 3\n", &third, "a: 3\n");
         assert_eq!(again, third, "the same files are no news");
 
         let tree = Some(crate::change::home_yaml::tree(&paths, &state, &third).unwrap());

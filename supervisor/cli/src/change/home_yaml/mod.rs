@@ -39,7 +39,7 @@ pub struct HomeYamlArgs {
 }
 
 pub fn main(paths: &Paths, args: &HomeYamlArgs) -> Result<(), CommandError> {
-    let state: State = client::ask(paths, request::State)?;
+    let state: State = client::call(paths, request::State)?;
     let declared = declared(&state)?;
 
     if let Some(file) = &args.update {
@@ -73,19 +73,17 @@ pub fn ensure_no_witness(paths: &Paths) -> Result<(), CommandError> {
 }
 
 /// Records that the home has got this text, and the files around it, from `file`.
-#[deprecated = "note_applied=>record_applied"]
-pub fn note_applied(paths: &Paths, file: &Path, text: &str) {
-    note_revision(paths, file, text, 0);
+pub fn record_applied(paths: &Paths, file: &Path, text: &str) {
+    record_revision(paths, file, text, 0);
 }
 
 /// Like [`record_applied`], for a declaration that has only just become `revision`.
-#[deprecated = "note_revision=>record_revision"]
-pub fn note_revision(paths: &Paths, file: &Path, text: &str, revision: u64) {
-    let recorded = wait_for_revision(revision, || client::ask(paths, request::State)).and_then(|state| {
+pub fn record_revision(paths: &Paths, file: &Path, text: &str, revision: u64) {
+    let recorded = wait_for_revision(revision, || client::call(paths, request::State)).and_then(|state| {
         if is_current(paths, &state, file) {
             return Ok(());
         }
-        LocalFiles::of(&HomeCopy::of(paths, &state)?, file)?.note(text)
+        LocalFiles::of(&HomeCopy::of(paths, &state)?, file)?.record(text)
     });
     recorded.unwrap_or_else(warn_of_unrecorded);
 }
@@ -147,7 +145,7 @@ impl<'a> HomeCopy<'a> {
         if state.declared.is_none() || crate::every_day::checks::is_witness(paths) {
             return Ok(Self::without_files(paths, state));
         }
-        let sources = client::ask(paths, request::Sources)?;
+        let sources = client::call(paths, request::Sources)?;
         Ok(Self { paths, state, tree: sources.map(|it| tree(paths, state, &it)).transpose()? })
     }
 
@@ -161,7 +159,7 @@ impl<'a> HomeCopy<'a> {
             Some(tree) => tree.write(folder),
             None => {
                 // A witness gets its refusal here.
-                let sources = client::ask(self.paths, request::Sources)?
+                let sources = client::call(self.paths, request::Sources)?
                     .unwrap_or_else(|| SourceFiles { name: "home.yaml".into(), ..SourceFiles::default() });
                 eprintln!(
                     "warning: an earlier version has applied home.yaml, and has kept no Compose files or env files. \
@@ -172,7 +170,7 @@ impl<'a> HomeCopy<'a> {
         };
 
         let file = written.map_err(refused)?;
-        LocalFiles::of(self, &file)?.note(&declared(self.state)?.text).unwrap_or_else(warn_of_unrecorded);
+        LocalFiles::of(self, &file)?.record(&declared(self.state)?.text).unwrap_or_else(warn_of_unrecorded);
         Ok(file)
     }
 
@@ -198,7 +196,7 @@ impl<'a> HomeCopy<'a> {
 
     /// The home.yaml in the working folder, if it was ever applied or updated, and has no edits of its own.
     pub fn file_here(&self) -> Result<Option<PathBuf>, CommandError> {
-        match local_files::whole(Path::new("home.yaml")) {
+        match local_files::absolute_path(Path::new("home.yaml")) {
             Ok(file) if LocalFiles::of(self, &file)?.is_tracked() => self.if_unedited(file),
             _ => Ok(None),
         }

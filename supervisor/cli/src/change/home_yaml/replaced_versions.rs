@@ -23,8 +23,7 @@ fn versions(sources: &SourceFiles, text: &str) -> BTreeSet<String> {
 }
 
 /// Records in `new` which versions of `old` it replaces. Each comes with its text of home.yaml.
-#[deprecated = "note_replaced=>record_replaced"]
-pub fn note_replaced(new: &mut SourceFiles, new_text: &str, old: &SourceFiles, old_text: &str) {
+pub fn record_replaced(new: &mut SourceFiles, new_text: &str, old: &SourceFiles, old_text: &str) {
     let present = versions(new, new_text);
     let earlier = versions(old, old_text).into_iter().chain(old.replaced.iter().cloned());
     new.replaced = earlier.filter(|version| !present.contains(version)).take(REPLACED_MAX).collect();

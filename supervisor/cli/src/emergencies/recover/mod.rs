@@ -101,7 +101,7 @@ pub fn main(paths: &Paths, args: &RecoverArgs) -> Result<(), CommandError> {
         kit: paper.kit,
         friends: args.friend.iter().map(|address| vec![address.clone()]).collect(),
         listed: paper.friends,
-        places: addresses.into_iter().map(|it| PlaceLogin::asked(it, consent)).collect::<Result<_, _>>()?,
+        places: addresses.into_iter().map(|it| PlaceLogin::ask_for(it, consent)).collect::<Result<_, _>>()?,
         as_of,
         accept_older: args.accept_older,
         radiator: args.radiator.clone(),

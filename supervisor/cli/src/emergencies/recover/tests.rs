@@ -306,9 +306,9 @@ fn known_at(addresses: Vec<String>) -> thermidor_model::friends::Friend {
     };
     let words = std::array::from_fn(|_| "a".to_owned());
     let confirmed_ms = Some(1);
-    let claims = None;
+    let claimed_generation = None;
     let kit_claims = vec![];
-    thermidor_model::friends::Friend { identity, words, confirmed_ms, claims, kit_claims }
+    thermidor_model::friends::Friend { identity, words, confirmed_ms, claimed_generation, kit_claims }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -60,7 +60,7 @@ pub fn problem(socket: &Path, podman: Option<PathBuf>, timeout: Duration) -> Opt
 
 async fn info(stream: UnixStream) -> anyhow::Result<EngineInfo> {
     let head = Request::get("/info").version(Version::HTTP_10).header(HOST, "localhost");
-    let response = http_client::answer(stream, head.body(Default::default())?, RESPONSE_MAX_BYTES).await?;
+    let response = http_client::send(stream, head.body(Default::default())?, RESPONSE_MAX_BYTES).await?;
     anyhow::ensure!(response.status() == StatusCode::OK, "it answers {}", response.status());
     Ok(serde_json::from_slice(response.body())?)
 }

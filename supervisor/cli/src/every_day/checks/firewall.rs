@@ -53,7 +53,7 @@ pub fn check(needed: &NeededPorts, own: IpAddr, peers: &[PeerLine]) -> Vec<Findi
 /// This radiator's daemon knows the networks of its containers, and reports if they can't reach the internet.
 pub fn closed_way_out(paths: &Paths, home: &HomeStatus) -> Option<Finding> {
     let node = Identity::load(&paths.data).ok()?.own.node;
-    let state = client::ask(paths, request::State).ok()?;
+    let state = client::call(paths, request::State).ok()?;
     let name = state.members.get(&node)?.name.as_str();
     let radiator = home.radiators.iter().find(|radiator| radiator.name == name)?;
     let problem = radiator.problems.iter().find(|problem| problem.code == ProblemCode::NoWayOut)?;

@@ -24,16 +24,16 @@ use thermidor_services::docker::podman_socket;
 pub struct Finding {
     pub what: &'static str,
     /// The problem and the command that fixes it, or `None` if there is no problem.
-    #[deprecated = "wrong=>problem"]
-    pub wrong: Option<String>,
+    #[serde(rename = "wrong")]
+    pub problem: Option<String>,
     /// The line that a step prints if there is no problem, or `None` if the check is too small for a line.
     #[serde(skip)]
     step: Option<String>,
 }
 
 impl Finding {
-    pub fn new(what: &'static str, wrong: Option<String>) -> Self {
-        Self { what, wrong, step: None }
+    pub fn new(what: &'static str, problem: Option<String>) -> Self {
+        Self { what, problem, step: None }
     }
 
     fn with_step(self, step: impl Into<String>) -> Self {
@@ -42,7 +42,7 @@ impl Finding {
 
     /// Prints the finding as a step of a command, which goes on in any case.
     pub fn print(&self) {
-        match (&self.wrong, &self.step) {
+        match (&self.problem, &self.step) {
             (Some(message), _) => print_obstacle(&format!("{}: {message}", self.what)),
             (None, Some(step)) => print_step(step),
             (None, None) => {}
@@ -161,9 +161,8 @@ pub fn other_holder(port: u16) -> Option<PortHolder> {
 
 /// Has the other members compare their clocks and try these ports. Returns `None` if no daemon of this version
 /// responds.
-#[deprecated = "ask_peers=>query_peers"]
-pub fn ask_peers(paths: &Paths, ports: &[u16]) -> Option<PeerReport> {
-    client::ask(paths, request::CheckPeers { ports: ports.to_vec() }).ok()
+pub fn query_peers(paths: &Paths, ports: &[u16]) -> Option<PeerReport> {
+    client::call(paths, request::CheckPeers { ports: ports.to_vec() }).ok()
 }
 
 #[cfg(test)]

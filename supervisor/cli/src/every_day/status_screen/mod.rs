@@ -219,7 +219,7 @@ fn services(home: &HomeStatus, terminal: Terminal) -> String {
         let condition = Condition::of(home, line);
         let colour = if condition.is_failure() {
             Colour::Red
-        } else if condition.is_passing() {
+        } else if condition.is_transient() {
             Colour::Yellow
         } else if condition == Condition::Running {
             Colour::Green
@@ -266,7 +266,7 @@ fn notes(home: &HomeStatus, now: UnixMs) -> Vec<String> {
     let address = home.address.as_ref().filter(|line| home.quorum && line.holder.is_some());
     let ip = address.and_then(|line| line.address.split('/').next());
     let mut notes = Vec::from_iter(ip.map(|ip| format!("Clients connect to {ip}.")));
-    notes.extend(home.mode.map(|set| format!("The mode is {}{}.", set.mode.word(), until(set.until_ms))));
+    notes.extend(home.mode.map(|set| format!("The mode is {}{}.", set.mode.name(), until(set.until_ms))));
 
     for line in &home.services {
         let parts = line.app.iter().flat_map(|app| &app.parts);

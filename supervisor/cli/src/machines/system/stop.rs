@@ -95,6 +95,6 @@ pub async fn end_containers(engine: &Engine) -> Result<(), EngineError> {
     };
     futures::future::try_join_all(services.iter().map(remove)).await?;
 
-    engine.tend_network_holders(|_| false, || false).await?;
+    engine.maintain_network_holders(|_| false, || false).await?;
     engine.remove_work().await
 }

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use thermidor_api::status::HomeStatus;
 use thermidor_api::upgrade::{Inspect, Install, NO_ANSWER, Receive, Software, UpgradeStep};
-use thermidor_api::{Ask, CommandError, client, request};
+use thermidor_api::{CommandError, TypedRequest, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_host::slowness::stretched_less;
 use thermidor_machine::upgrade::dpkg::PackageFile;
@@ -60,7 +60,7 @@ type UpgradeSteps<'a> = Vec<(UpgradedMember<'a>, UpgradeAction<'a>)>;
 pub fn main(paths: &Paths, args: &UpgradeArgs) -> Result<(), CommandError> {
     let timeout = Duration::from_secs(duration_s(&args.timeout)?);
     let packages = read_packages(&args.packages)?;
-    let home: HomeStatus = client::ask(paths, request::Status)?;
+    let home: HomeStatus = client::call(paths, request::Status)?;
 
     let steps = survey(paths, &home, &packages, args.force)?;
     steps.iter().for_each(|(member, action)| println!("{}: {}", member.name, action.describe()));
@@ -255,8 +255,8 @@ fn failed(paths: &Paths, reason: String) -> CommandError {
 }
 
 impl UpgradedMember<'_> {
-    fn ask<A: Ask<Table = UpgradeStep>>(&self, step: A) -> Result<A::Response, CommandError> {
-        client::ask(self.paths, request::Upgrade { radiator: Some(self.name.clone()), step })
+    fn ask<A: TypedRequest<Table = UpgradeStep>>(&self, step: A) -> Result<A::Response, CommandError> {
+        client::call(self.paths, request::Upgrade { radiator: Some(self.name.clone()), step })
     }
 
     fn stage(

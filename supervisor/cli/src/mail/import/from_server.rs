@@ -85,7 +85,7 @@ impl AccountImports<'_> {
         let shown = Fingerprint(refused.sha256());
         let mut roots =
             CertificateDer::pem_slice_iter(root_pem.as_deref().unwrap_or_default().as_bytes()).flatten();
-        let state = client::ask(self.paths, request::State)?;
+        let state = client::call(self.paths, request::State)?;
         let mut earlier =
             state.mail.values().flat_map(|records| &records.imports.jobs).map(|job| &job.source);
         if roots.any(|root| root == refused.certificate)

@@ -10,7 +10,7 @@ use clap::{ArgGroup, Args};
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use thermidor_api::mail::imports::ImportsRequest;
-use thermidor_api::{Ask, CommandError, client, request};
+use thermidor_api::{CommandError, TypedRequest, client, request};
 use thermidor_host::paths::Paths;
 use thermidor_mail_import::files::LabelRule;
 use thermidor_model::ServiceName;
@@ -68,8 +68,8 @@ struct AccountImports<'a> {
 }
 
 impl AccountImports<'_> {
-    fn ask<A: Ask<Table = ImportsRequest>>(&self, ask: A) -> Result<A::Response, CommandError> {
-        client::ask(self.paths, request::Mail { service: self.service.clone(), ask })
+    fn ask<A: TypedRequest<Table = ImportsRequest>>(&self, ask: A) -> Result<A::Response, CommandError> {
+        client::call(self.paths, request::Mail { service: self.service.clone(), ask })
     }
 }
 

@@ -91,7 +91,7 @@ fn optional(
 
 fn provider_of(given: &str) -> Result<Option<&'static Provider>, CommandError> {
     let given = given.to_ascii_lowercase();
-    if let Some(reason) = dns_providers::withdrawal(&given) {
+    if let Some(reason) = dns_providers::withdrawal_reason(&given) {
         return Err(CommandError::new(format!(
             "{reason}: move the domain's DNS to another provider, or answer `{MANUAL}`"
         )));
@@ -197,8 +197,7 @@ impl DnsFlags {
 }
 
 impl RelayFlags {
-    #[deprecated = "names_one=>is_relay_given"]
-    pub fn names_one(&self) -> bool {
+    pub fn is_relay_given(&self) -> bool {
         self.relay.is_some()
     }
 

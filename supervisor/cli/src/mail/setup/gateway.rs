@@ -79,10 +79,10 @@ impl GatewayFlag {
 pub fn wait_for_offer(paths: &Paths) -> Result<Option<MailGateway>, CommandError> {
     let began = Instant::now();
     loop {
-        let state: State = client::ask(paths, request::State)?;
+        let state: State = client::call(paths, request::State)?;
         match state.mail_gateway() {
             Some(MailGateway { name, receives: None, .. }) if began.elapsed() > OFFER_TIMEOUT => {
-                let home: HomeStatus = client::ask(paths, request::Status)?;
+                let home: HomeStatus = client::call(paths, request::Status)?;
                 let problem = home.problems.into_iter().find(|problem| problem.code == ProblemCode::Gateway);
                 let reason =
                     problem.map_or_else(|| format!("the gateway {name} has not answered"), |it| it.text);

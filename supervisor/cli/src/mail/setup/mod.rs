@@ -71,8 +71,8 @@ struct MailDraft<'a> {
 }
 
 pub fn setup(paths: &Paths, service: ServiceName, args: SetupArgs) -> Result<(), CommandError> {
-    let state: State = client::ask(paths, request::State)?;
-    let home: HomeStatus = client::ask(paths, request::Status)?;
+    let state: State = client::call(paths, request::State)?;
+    let home: HomeStatus = client::call(paths, request::Status)?;
     let home_file = HomeFile::complete(paths, &args.file, &state, &args.consent)?;
     let mut draft = MailDraft::of(&home_file.text, &service, &args, &state, &home)?;
     let spec = draft.add_features(&args)?;
@@ -284,7 +284,7 @@ impl<'a> MailDraft<'a> {
         let flags = [
             ("hostname", hostname.is_some()),
             ("dns", args.dns != DnsFlags::default()),
-            ("relay", args.relay.names_one()),
+            ("relay", args.relay.is_relay_given()),
         ];
         let flagged = flags.into_iter().filter(|(_, is_given)| *is_given).map(|(key, _)| key.into());
         for key in flagged.chain(args.without.iter().map(|switch| switch.key(false).key)) {

@@ -38,7 +38,7 @@ impl StartedMail<'_> {
         self.wait_for_answer()?;
         self.wait_for_keys()?;
         let gateway = super::gateway::wait_for_offer(self.paths)?.filter(|it| it.receives == Some(true));
-        let home: HomeStatus = client::ask(self.paths, request::Status)?;
+        let home: HomeStatus = client::call(self.paths, request::Status)?;
         let to =
             startup_wait::address(&home, self.service).map_or_else(|| "the home".into(), |ip| ip.to_string());
 
@@ -71,7 +71,7 @@ impl StartedMail<'_> {
 
         let began = Instant::now();
         while began.elapsed() < KEYS_TIMEOUT {
-            let state: State = client::ask(self.paths, request::State)?;
+            let state: State = client::call(self.paths, request::State)?;
             if state.mail.get(self.service).is_some_and(|records| !records.dkim.published().is_empty()) {
                 print_step("has its DKIM keys");
                 return Ok(());

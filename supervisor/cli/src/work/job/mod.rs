@@ -6,7 +6,7 @@ mod submit;
 
 use crate::console::output::{Format, Output, print_line, print_list, table};
 use crate::console::question::confirmed;
-use crate::heat::energy::used;
+use crate::heat::energy::computing_text;
 use clap::Subcommand;
 use server::JobsServer;
 use std::io::Read;
@@ -119,7 +119,7 @@ fn list_text(lines: &[JobLine]) -> String {
             line.number.to_string(),
             line.image.clone(),
             format!("{} of {}{failed}", line.done, line.tasks),
-            used(line.energy),
+            computing_text(line.energy),
             state,
         ]
     };

@@ -16,21 +16,20 @@ const IO_TIMEOUT: Duration = Duration::from_secs(900);
 
 pub struct JobsServer(JobsAccess);
 
-#[deprecated = "ServerLine=>JobsConnection"]
-pub type ServerLine = BufReader<TcpStream>;
+pub type JobsConnection = BufReader<TcpStream>;
 
 fn unreachable(error: impl std::fmt::Display) -> CommandError {
     CommandError::new(format!("the service that keeps the jobs does not answer: {error}"))
         .with_hint("`thermidor status` shows how it is; then run the command again")
 }
 
-fn read_line(connection: &mut ServerLine) -> io::Result<String> {
+fn read_line(connection: &mut JobsConnection) -> io::Result<String> {
     let mut text = String::new();
     connection.read_line(&mut text)?;
     if text.ends_with('\n') { Ok(text) } else { Err(io::Error::other("the connection was closed")) }
 }
 
-pub fn reply<T: DeserializeOwned>(connection: &mut ServerLine) -> Result<T, CommandError> {
+pub fn reply<T: DeserializeOwned>(connection: &mut JobsConnection) -> Result<T, CommandError> {
     match serde_json::from_str(&read_line(connection).map_err(unreachable)?).map_err(unreachable)? {
         JobsReply::Ok(value) => Ok(value),
         JobsReply::Error(error) => Err(CommandError::new(error)),
@@ -44,11 +43,14 @@ impl JobsServer {
                 CommandError::new("a witness can't reach the jobs").with_hint("run this on a radiator")
             );
         }
-        client::ask(paths, request::Jobs).map(Self)
+        client::call(paths, request::Jobs).map(Self)
     }
 
     /// Sends a request. Returns the reply, and the connection for what follows it.
-    pub fn ask<T: DeserializeOwned>(&self, request: &JobsRequest) -> Result<(T, ServerLine), CommandError> {
+    pub fn ask<T: DeserializeOwned>(
+        &self,
+        request: &JobsRequest,
+    ) -> Result<(T, JobsConnection), CommandError> {
         let open = || {
             let mut connection =
                 BufReader::new(TcpStream::connect_timeout(&self.0.address, GREETING_TIMEOUT)?);
@@ -92,7 +94,7 @@ impl JobsServer {
 }
 
 /// A file in the connection's stream. Reading fails if the connection ends before the file does.
-struct WholeFile<'a>(io::Take<&'a mut ServerLine>);
+struct WholeFile<'a>(io::Take<&'a mut JobsConnection>);
 
 impl Read for WholeFile<'_> {
     fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {

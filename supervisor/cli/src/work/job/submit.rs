@@ -1,7 +1,7 @@
 //! `thermidor job run`: sends the image's files and the inputs to the server of jobs.
 
 use super::server::{JobsServer, reply};
-use crate::apps::exec::{engine_client, no_client};
+use crate::apps::exec::{engine_client, missing_client_error};
 use crate::change::add::vault::has_vault;
 use clap::Args;
 use std::fs;
@@ -121,7 +121,7 @@ fn run_engine(arguments: &[&str]) -> Result<Option<String>, CommandError> {
         .args(arguments)
         .stderr(Stdio::inherit())
         .output()
-        .map_err(|error| no_client(&command, &error))?;
+        .map_err(|error| missing_client_error(&command, &error))?;
     Ok(output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned()))
 }
 
@@ -231,7 +231,7 @@ fn ensure_reachable(state: &State, friends: &[HomeName]) -> Result<(), CommandEr
 }
 
 pub fn main(paths: &Paths, server: &JobsServer, args: NewJobArgs) -> Result<(), CommandError> {
-    ensure_reachable(&client::ask(paths, request::State)?, &args.at)?;
+    ensure_reachable(&client::call(paths, request::State)?, &args.at)?;
     let tasks = match &args.each {
         Some(folder) => names_in(folder)?,
         None => args.tasks.clone().map_or_else(|| vec!["1".into()], |numbers| numbers.0),

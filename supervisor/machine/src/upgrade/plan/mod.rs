@@ -263,7 +263,7 @@ impl Planner<'_> {
         if running.is_empty() {
             return trial;
         }
-        if self.observed.waited > Duration::from_secs(self.record.patience_s) {
+        if self.observed.waited > Duration::from_secs(self.record.stop_timeout_s) {
             return Step::GoBack(GiveUp::StillRunning(running.iter().map(ToString::to_string).collect()));
         }
         self.stop_next(running)

@@ -45,7 +45,7 @@ impl Scene {
             runs_already: false,
             from: OLD,
             to: NEW,
-            patience_s: 300,
+            stop_timeout_s: 300,
             participants: [1, 2, 3].into(),
             names: BTreeMap::new(),
             services: ["mail", "calendar"].map(paused).into(),

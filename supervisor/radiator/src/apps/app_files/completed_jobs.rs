@@ -74,9 +74,9 @@ pub async fn skip_completed_jobs(
         // A part with an outdated container would be due again at once.
         containers.engine.renew_part(plan, &job).await?;
         containers.refresh().await;
-        containers.shared.lock().note_in_app_run(app, |run| {
+        containers.shared.lock().update_app_run(app, |run| {
             if run.epoch() == epoch {
-                run.note_skipped(&job, held_until_ms(declared, &job));
+                run.record_skipped(&job, held_until_ms(declared, &job));
             }
         });
         release_when_ready(containers, app, declared, &job);
@@ -160,7 +160,7 @@ async fn write_inputs(
 /// Whether the last run of a part's container here has ended with code 0.
 fn has_exited_successfully(containers: &Containers, app: &ServiceName, part: &str) -> bool {
     let observed = containers.shared.lock();
-    observed.container(app).and_then(|seen| seen.found.parts.get(part)?.exit_code) == Some(0)
+    observed.container(app).and_then(|seen| seen.status.parts.get(part)?.exit_code) == Some(0)
 }
 
 /// Watches the jobs among the parts that have just `started`, and records those that complete.

@@ -9,6 +9,6 @@ mod restored_jobs;
 
 pub use completed_jobs::{skip_completed_jobs, watch_adopted_jobs, watch_jobs};
 pub use deliver::{apps_here, deliver, kept_warnings};
-pub use receive::{EncodedCopyRequest, answer, tell_restored};
+pub use receive::{EncodedCopyRequest, handle_copy_request, record_restored_data};
 pub use relay::relay;
 pub use restored_jobs::{jobs_with_inputs, repeat_restored_jobs};

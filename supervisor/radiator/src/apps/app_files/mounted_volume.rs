@@ -5,7 +5,7 @@ use anyhow::{Context as _, ensure};
 use rustix::io::Errno;
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use thermidor_app_data::protocol::CopyAnswer;
+use thermidor_app_data::protocol::CopyResponse;
 use thermidor_backup::volume_files::OpenFolder;
 use thermidor_host::mountinfo;
 use thermidor_host::paths::Paths;
@@ -82,17 +82,21 @@ pub(super) fn attached_epoch(
 }
 
 /// Turns an error in the volume into a response that tells the sender whether to try again.
-pub(super) fn failure_response(app: &ServiceName, error: &anyhow::Error, is_still_open: bool) -> CopyAnswer {
+pub(super) fn failure_response(
+    app: &ServiceName,
+    error: &anyhow::Error,
+    is_still_open: bool,
+) -> CopyResponse {
     let errno = error.chain().find_map(|cause| Errno::from_io_error(cause.downcast_ref()?));
     let text = format!("{error:#}");
     match errno {
-        Some(Errno::NOSPC) => CopyAnswer::Advised {
+        Some(Errno::NOSPC) => CopyResponse::Advised {
             text: format!("the volume of {app} is full ({text})"),
             hint: "raise its `size:` in home.yaml, and run `thermidor apply home.yaml`".into(),
         },
         // A volume fails with these errors when its lease ends.
-        Some(Errno::IO | Errno::ROFS) => CopyAnswer::Again(text),
-        _ if is_still_open => CopyAnswer::Refused(text),
-        _ => CopyAnswer::Again(text),
+        Some(Errno::IO | Errno::ROFS) => CopyResponse::Again(text),
+        _ if is_still_open => CopyResponse::Refused(text),
+        _ => CopyResponse::Again(text),
     }
 }

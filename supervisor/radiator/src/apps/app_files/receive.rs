@@ -9,8 +9,8 @@ use crate::observed::SharedObserved;
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use thermidor_app_data::live::volume_end;
-use thermidor_app_data::live_orders::{LiveAnswer, LiveOrder};
-use thermidor_app_data::protocol::{CopyAnswer, CopyOrder, CopyRequest};
+use thermidor_app_data::live_orders::{LiveOrder, LiveResponse};
+use thermidor_app_data::protocol::{CopyOrder, CopyRequest, CopyResponse};
 use thermidor_app_data::staging::AwaitedContents;
 use thermidor_app_data::volume_files::{completion_record, write_record};
 use thermidor_app_data::{placing, staging};
@@ -35,12 +35,11 @@ impl Body for EncodedCopyRequest {
 
 impl MemberCall for EncodedCopyRequest {
     const NAME: &'static str = "app-data";
-    /// A [`CopyAnswer`], which the member in between passes on without reading it.
+    /// A [`CopyResponse`], which the member in between passes on without reading it.
     type Response = RawBytes;
 }
 
-#[deprecated = "answer=>handle_copy_request"]
-pub async fn answer(
+pub async fn handle_copy_request(
     containers: &Containers,
     EncodedCopyRequest(body): EncodedCopyRequest,
 ) -> Result<RawBytes, BodyError> {
@@ -50,7 +49,7 @@ pub async fn answer(
             handle_live_order(containers, &app, order, body.slice(from..)).await
         }
         Ok((request, from)) => carry_out(node, paths, shared, request, body.slice(from..)).await,
-        Err(e) => CopyAnswer::Refused(format!("invalid request: {e:#}")),
+        Err(e) => CopyResponse::Refused(format!("invalid request: {e:#}")),
     };
     answer.to_bytes().map(RawBytes)
 }
@@ -61,7 +60,7 @@ async fn carry_out(
     shared: &SharedObserved,
     request: CopyRequest,
     bytes: Bytes,
-) -> CopyAnswer {
+) -> CopyResponse {
     let CopyRequest { app, session: number, order } = request;
     let session = shared.copy_lock(&app);
     let mut session = session.lock_owned().await;
@@ -76,16 +75,16 @@ async fn carry_out(
     };
     let state = match state {
         Ok(state) => state,
-        Err(e) => return CopyAnswer::Again(format!("the home has no leader: {e}")),
+        Err(e) => return CopyResponse::Again(format!("the home has no leader: {e}")),
     };
 
     let awaited: BTreeSet<String> = state.awaited_contents(&app).into_keys().map(str::to_owned).collect();
     if begins && awaited.is_empty() && state.declared_app(&app).is_some() {
-        return CopyAnswer::Awaited(awaited);
+        return CopyResponse::Awaited(awaited);
     }
     let epoch = match open_epoch(&state, node.id(), shared, &app) {
         Ok(epoch) => epoch,
-        Err(reason) => return CopyAnswer::Again(reason.to_string()),
+        Err(reason) => return CopyResponse::Again(reason.to_string()),
     };
 
     // Only the session that has begun last in this epoch may go on.
@@ -93,9 +92,9 @@ async fn carry_out(
         _ if begins => *session = Some((epoch, number)),
         Some(known) if known == (epoch, number) => {}
         Some((known, _)) if known == epoch => {
-            return CopyAnswer::Refused(format!("another command has begun to copy the data of {app}"));
+            return CopyResponse::Refused(format!("another command has begun to copy the data of {app}"));
         }
-        _ => return CopyAnswer::Again(format!("{app} has moved, or its daemon was restarted")),
+        _ => return CopyResponse::Again(format!("{app} has moved, or its daemon was restarted")),
     }
 
     let known = AwaitedContents { awaited: awaited.clone(), settled: state.settled_contents(&app).clone() };
@@ -106,7 +105,7 @@ async fn carry_out(
     let working = in_volume(paths, &app, move |root| {
         // The lock goes with the work, which goes on if the caller gives up.
         let _session_guard = session;
-        let answer = staging::answer(root, &known, order, &bytes)?;
+        let answer = staging::handle_order(root, &known, order, &bytes)?;
         completed_jobs.iter().try_for_each(|job| write_record(root, &completion_record(job), &true))?;
         Ok((answer, if begins || finishes { placing::arrived(root)? } else { BTreeSet::new() }))
     });
@@ -120,7 +119,7 @@ async fn carry_out(
 
     match record_arrival(node, &app, epoch, &arrived & &awaited).await {
         Ok(()) => answer,
-        Err(e) => CopyAnswer::Again(format!("the home has not recorded that the data is there: {e:#}")),
+        Err(e) => CopyResponse::Again(format!("the home has not recorded that the data is there: {e:#}")),
     }
 }
 
@@ -155,8 +154,7 @@ async fn record_arrival(
 
 /// Records the data that a restored volume contains as arrived. The home may have been recovered to a time before that
 /// data was copied.
-#[deprecated = "tell_restored=>record_restored_data"]
-pub async fn tell_restored(
+pub async fn record_restored_data(
     node: &Node,
     paths: &Paths,
     state: &State,
@@ -175,7 +173,7 @@ async fn handle_live_order(
     app: &ServiceName,
     order: LiveOrder,
     bytes: Bytes,
-) -> CopyAnswer {
+) -> CopyResponse {
     let Containers { node, paths, shared, .. } = containers;
     if matches!(order, LiveOrder::ImageVolumes) {
         return image_volumes(containers, app).await;
@@ -197,23 +195,23 @@ async fn handle_live_order(
     };
     let epoch = match epoch_now() {
         Ok(epoch) => epoch,
-        Err(reason) => return CopyAnswer::Again(reason.to_string()),
+        Err(reason) => return CopyResponse::Again(reason.to_string()),
     };
 
     // `thermidor stop` does not wait, and a database is still written while its server ends.
     let is_stopped = stays_stopped(&node.state().borrow(), app);
     if is_stopped && shared.lock().is_in_use(app) {
-        return CopyAnswer::Again(VolumeClosed::Stopping(app.clone()).to_string());
+        return CopyResponse::Again(VolumeClosed::Stopping(app.clone()).to_string());
     }
 
     let working = in_volume(paths, app, move |root| {
         // The lock goes with the work, which goes on if the caller gives up.
         let _session_guard = session;
-        volume_end::answer(root, order, &bytes, is_stopped)
+        volume_end::handle_order(root, order, &bytes, is_stopped)
     });
     match (working.await, epoch_now() == Ok(epoch)) {
-        (Ok(answer), true) => CopyAnswer::Live(answer),
-        (Ok(_), false) => CopyAnswer::Again(format!("{app} is moving")),
+        (Ok(answer), true) => CopyResponse::Live(answer),
+        (Ok(_), false) => CopyResponse::Again(format!("{app} is moving")),
         (Err(e), is_still_open) => failure_response(app, &e, is_still_open),
     }
 }
@@ -224,14 +222,14 @@ fn stays_stopped(state: &State, app: &ServiceName) -> bool {
     state.overrides.stopped.contains(app) && !parts.any(|part| state.may_start_part(app, part))
 }
 
-async fn image_volumes(containers: &Containers, app: &ServiceName) -> CopyAnswer {
+async fn image_volumes(containers: &Containers, app: &ServiceName) -> CopyResponse {
     let state = containers.node.state().borrow();
     match (containers.engine.unnamed_volumes(app).await, state.declared_app(app)) {
         (Ok(found), Some(spec)) if spec.parts.keys().all(|part| found.contains_key(part)) => {
-            CopyAnswer::Live(LiveAnswer::ImageVolumes(found))
+            CopyResponse::Live(LiveResponse::ImageVolumes(found))
         }
-        (Ok(_), _) => CopyAnswer::Again(format!("the containers of {app} are not created yet")),
-        (Err(e), _) => CopyAnswer::Again(e.to_string()),
+        (Ok(_), _) => CopyResponse::Again(format!("the containers of {app} are not created yet")),
+        (Err(e), _) => CopyResponse::Again(e.to_string()),
     }
 }
 
@@ -242,7 +240,7 @@ mod tests {
     use thermidor_model::reconcile::Device;
     use thermidor_model::spec::Arrival;
     use thermidor_model::testing::{app_with_contents, declare, done, home_with_app, joined};
-    use thermidor_model::update::{Update, UpdateStage, UpdateWish};
+    use thermidor_model::update::{Update, UpdateOptions, UpdateStage};
 
     #[test]
     fn a_volume_takes_a_copy_only_where_it_is_attached_and_while_its_app_waits() {
@@ -268,16 +266,16 @@ mod tests {
         assert_eq!(open_epoch(&state, 1, &shared, &wiki), Ok(2));
         assert!(open_epoch(&state, 2, &shared, &wiki).is_err());
 
-        let wish = UpdateWish { changes: Default::default(), wait_s: 1, timeout_s: 1 };
+        let options = UpdateOptions { changes: Default::default(), wait_s: 1, timeout_s: 1 };
         let update = Update {
             number: 1,
-            wish,
+            options,
             stage: UpdateStage::Trying,
             since_ms: 0,
             snapshot: None,
             keeps_data: false,
             undo: Default::default(),
-            why: Default::default(),
+            causes: Default::default(),
             applied: None,
         };
         state.updates.insert(wiki.clone(), update);
@@ -293,7 +291,9 @@ mod tests {
         let after = |number: Errno| {
             failure_response(&wiki, &anyhow::Error::from(std::io::Error::from(number)).context("a"), true)
         };
-        assert!(matches!(after(Errno::NOSPC), CopyAnswer::Advised { hint, .. } if hint.contains("`size:`")));
-        assert!(matches!(after(Errno::IO), CopyAnswer::Again(_)));
+        assert!(
+            matches!(after(Errno::NOSPC), CopyResponse::Advised { hint, .. } if hint.contains("`size:`"))
+        );
+        assert!(matches!(after(Errno::IO), CopyResponse::Again(_)));
     }
 }

@@ -10,7 +10,7 @@ use futures::stream::FuturesUnordered;
 use futures::{SinkExt, StreamExt};
 use std::time::Duration;
 use thermidor_app_data::live_orders::LiveOrder;
-use thermidor_app_data::protocol::{CopyAnswer, CopyOrder, CopyRequest, MESSAGE_MAX, ORDER_MAX};
+use thermidor_app_data::protocol::{CopyOrder, CopyRequest, CopyResponse, MESSAGE_MAX, ORDER_TIMEOUT};
 use thermidor_host::ticks::within;
 use thermidor_model::Problem;
 use thermidor_model::telemetry::Readiness;
@@ -61,13 +61,13 @@ async fn hold_if_stopped(
     holds: &AppHolds,
     app: &ServiceName,
     held: &mut Option<HeldApp>,
-) -> Result<(), CopyAnswer> {
+) -> Result<(), CopyResponse> {
     let state = node.state().borrow();
     if state.overrides.stopped.contains(app) && (held.is_none() || !state.is_held(app)) {
         let to_response = |e: thermidor_api::CommandError| match e.problem() {
-            problem if e.is_no_quorum() => CopyAnswer::Again(problem.text),
-            Problem { text, hint: Some(hint), .. } => CopyAnswer::Advised { text, hint },
-            problem => CopyAnswer::Refused(problem.text),
+            problem if e.is_no_quorum() => CopyResponse::Again(problem.text),
+            Problem { text, hint: Some(hint), .. } => CopyResponse::Advised { text, hint },
+            problem => CopyResponse::Refused(problem.text),
         };
         *held = Some(holds.hold(app, Default::default()).await.map_err(to_response)?);
     }
@@ -79,18 +79,18 @@ async fn query_any_holder(
     node: &Node,
     app: &ServiceName,
     request: &EncodedCopyRequest,
-) -> Result<Bytes, CopyAnswer> {
+) -> Result<Bytes, CopyResponse> {
     let holders = node.state().borrow().members_with_data(app);
     let mut calls: FuturesUnordered<_> =
         holders.into_iter().map(|member| call(node, member, request, COMMAND_TIMEOUT)).collect();
     while let Some(response) = calls.next().await {
         if let Ok(response) = response
-            && matches!(serde_json::from_slice(&response.0), Ok(CopyAnswer::Live(_)))
+            && matches!(serde_json::from_slice(&response.0), Ok(CopyResponse::Live(_)))
         {
             return Ok(response.0);
         }
     }
-    Err(CopyAnswer::Again(format!("no radiator that has the containers of {app} answers")))
+    Err(CopyResponse::Again(format!("no radiator that has the containers of {app} answers")))
 }
 
 async fn forward(
@@ -98,7 +98,7 @@ async fn forward(
     leader: &Leader,
     app: &ServiceName,
     request: &EncodedCopyRequest,
-) -> Result<Bytes, CopyAnswer> {
+) -> Result<Bytes, CopyResponse> {
     let mut states = node.state();
     let placement =
         |state: &State| state.services.get(app).and_then(|placed| Some((placed.active?, placed.epoch)));
@@ -111,26 +111,26 @@ async fn forward(
     };
     let has_moved = async { states.wait_for(|now| placement(now) != Some((active, epoch))).await.is_ok() };
     tokio::select! {
-        response = call(node, active, request, ORDER_MAX) => {
-            let silent = |e| CopyAnswer::Again(format!("{} does not answer: {e}", state.name_of(active)));
+        response = call(node, active, request, ORDER_TIMEOUT) => {
+            let silent = |e| CopyResponse::Again(format!("{} does not answer: {e}", state.name_of(active)));
             response.map(|response| response.0).map_err(silent)
         }
-        _ = has_moved => Err(CopyAnswer::Again(format!("{app} has moved"))),
+        _ = has_moved => Err(CopyResponse::Again(format!("{app} has moved"))),
     }
 }
 
-async fn explain_missing_placement(node: &Node, leader: &Leader, app: &ServiceName) -> CopyAnswer {
+async fn explain_missing_placement(node: &Node, leader: &Leader, app: &ServiceName) -> CopyResponse {
     let (Ok(state), Some(view)) =
-        (node.current_state(within(COMMAND_TIMEOUT)).await, leader.ask_view().await)
+        (node.current_state(within(COMMAND_TIMEOUT)).await, leader.query_view().await)
     else {
-        return CopyAnswer::Again("the home has no leader".into());
+        return CopyResponse::Again("the home has no leader".into());
     };
 
     if state.declared_app(app).is_none() {
-        return CopyAnswer::Refused(format!("{app} is no longer an app of home.yaml"));
+        return CopyResponse::Refused(format!("{app} is no longer an app of home.yaml"));
     }
     if state.overrides.stopped.contains(app) && !state.is_held(app) && state.awaits_data(app) {
-        return CopyAnswer::Advised {
+        return CopyResponse::Advised {
             text: format!("{app} is stopped, and the copy needs its volume"),
             hint: format!("run `thermidor service start {app}`"),
         };
@@ -145,8 +145,8 @@ async fn explain_missing_placement(node: &Node, leader: &Leader, app: &ServiceNa
     };
     let holders = state.members_with_data(app);
     if !holders.is_empty() && holders.iter().all(has_failed) {
-        CopyAnswer::Refused(reason_text)
+        CopyResponse::Refused(reason_text)
     } else {
-        CopyAnswer::Again(reason_text)
+        CopyResponse::Again(reason_text)
     }
 }

@@ -30,7 +30,7 @@ pub fn repeat_restored_jobs(
     restore: &Restore,
 ) -> anyhow::Result<()> {
     let root = OpenFolder::open(volume)?;
-    if let Some(path) = &restore.wish.path
+    if let Some(path) = &restore.options.path
         && (restore.stage == RestoreStage::Undoing || !is_folder_or_database(&root, path)?)
     {
         return Ok(());
@@ -40,7 +40,7 @@ pub fn repeat_restored_jobs(
     for name in jobs.iter().map(|job| inputs_record(job)) {
         // A whole volume brings its own records. Without one, the job's old container would count as proof.
         let is_valid = read_record::<Option<JobRecord>>(&root, &name)?.is_some_and(|record| {
-            restore.wish.path.is_none() || record.since_ms + BACKUP_DELAY_MAX_MS < made_ms
+            restore.options.path.is_none() || record.since_ms + BACKUP_DELAY_MAX_MS < made_ms
         });
         if !is_valid {
             write_record(&root, &name, &JobRecord::default())?;

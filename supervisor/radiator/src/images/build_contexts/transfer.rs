@@ -109,8 +109,7 @@ impl BuildContexts {
     }
 
     /// Gives another radiator a part of a context.
-    #[deprecated = "answer_read=>handle_read"]
-    pub async fn answer_read(&self, request: ReadContext) -> Result<RawBytes, ContextError> {
+    pub async fn handle_read(&self, request: ReadContext) -> Result<RawBytes, ContextError> {
         if self.is_witness() {
             return Err(ContextError::OnAWitness);
         }
@@ -123,8 +122,7 @@ impl BuildContexts {
     }
 
     /// Stores a context that another radiator has.
-    #[deprecated = "answer_hold=>handle_hold"]
-    pub async fn answer_hold(
+    pub async fn handle_hold(
         &self,
         from: NodeId,
         request: HoldContext,
