@@ -13,14 +13,15 @@ use thermidor_host::cgroup::{Hierarchy, Membership, processes};
 
 /// The folder of all labs, below the root of a hierarchy.
 const LABS: &str = "thermidor-lab";
-/// How long the processes of a group may take to end. One in an uninterruptible wait delays this.
-const SETTLE: Duration = Duration::from_secs(10);
+
+/// How long the processes of a group may take to end. A process in an uninterruptible wait delays this.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A group of the version 2 hierarchy.
 #[derive(Debug, Clone)]
 pub struct Cgroup {
     path: PathBuf,
-    /// Its path below the root of every hierarchy, as Docker's `--cgroup-parent` takes it.
+    /// The group's path below the root of every hierarchy, as Docker's `--cgroup-parent` takes it.
     below_root: String,
 }
 
@@ -29,7 +30,7 @@ fn hierarchies() -> Result<Vec<Hierarchy>, LabError> {
 }
 
 impl Cgroup {
-    /// The group of a lab; does not create it.
+    /// Returns the group of a lab, without creating it.
     pub fn of_lab(lab: &str) -> Result<Self, LabError> {
         let version_2 = hierarchies()?.into_iter().find(|hierarchy| hierarchy.is_version_2);
         let root = version_2.map(|hierarchy| hierarchy.root).ok_or_else(|| LabError::Refused {
@@ -40,7 +41,7 @@ impl Cgroup {
         Ok(Self { path: root.join(&below_root[1..]), below_root })
     }
 
-    /// A group inside this one; does not create it.
+    /// Returns a group inside this one, without creating it.
     pub fn child(&self, name: &str) -> Self {
         Self { path: self.path.join(name), below_root: format!("{}/{name}", self.below_root) }
     }
@@ -65,28 +66,31 @@ impl Cgroup {
         pids.into_iter().map(|pid| pid.as_raw_nonzero().get().cast_unsigned()).collect()
     }
 
-    /// Kills (-9) all processes in it and waits until they have ended.
+    /// Kills (-9) all processes in the group and waits until they have ended.
     pub fn kill(&self) -> Result<(), LabError> {
         let kill = self.path.join("cgroup.kill");
         if !kill.exists() {
             return Ok(());
         }
+
         let held = HeldMounts::of(&self.pids());
         fs::write(&kill, "1").map_err(at("write", &kill))?;
+
         let freezer = hierarchies()?.into_iter().find(|hierarchy| hierarchy.has("freezer"));
         let has_ended = || {
             // A container that the guard has frozen in version 1 dies only once it is thawed.
             freezer.iter().for_each(|hierarchy| thaw_tree(&hierarchy.root.join(&self.below_root[1..])));
-            self.event("populated 0")
+            self.has_event("populated 0")
         };
         let what = format!("the processes of {} to end", self.below_root);
-        let wait = || until(SETTLE, &what, || Ok(has_ended()?.then_some(())));
+        let wait = || until(EXIT_TIMEOUT, &what, || Ok(has_ended()?.then_some(())));
         let ended = wait().or_else(|_| held.abort_connections().and_then(|()| wait()));
+
         held.release()?;
         ended
     }
 
-    fn event(&self, line: &str) -> Result<bool, LabError> {
+    fn has_event(&self, line: &str) -> Result<bool, LabError> {
         let path = self.path.join("cgroup.events");
         Ok(fs::read_to_string(&path).map_err(at("read", &path))?.lines().any(|l| l == line))
     }
@@ -97,7 +101,7 @@ impl Cgroup {
         for Hierarchy { root, .. } in hierarchies()? {
             let labs = root.join(LABS);
             let own = root.join(&self.below_root[1..]);
-            until(SETTLE, &format!("{} to empty", own.display()), || {
+            until(EXIT_TIMEOUT, &format!("{} to empty", own.display()), || {
                 Ok((!own.exists() || remove_tree(&own)).then_some(()))
             })?;
             // This fails while another lab exists, which needs the folder.
@@ -107,10 +111,11 @@ impl Cgroup {
     }
 }
 
-/// Whether the kernel's freezer holds a process. One that has ended is not frozen.
+/// Whether the kernel's freezer holds a process. A process that has ended is not frozen.
 pub fn is_frozen(pid: u32) -> Result<bool, LabError> {
     let listed = fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
     let groups = Membership::parse_all(&listed).map_err(at("read the groups in", Path::new("/proc")))?;
+
     for hierarchy in hierarchies()? {
         let (group, file, line) = if hierarchy.is_version_2 {
             (groups.iter().find(|it| it.is_version_2()), "cgroup.events", "frozen 1")
@@ -122,10 +127,11 @@ pub fn is_frozen(pid: u32) -> Result<bool, LabError> {
             return Ok(true);
         }
     }
+
     Ok(false)
 }
 
-/// Thaws a tree of groups of version 1. Whoever waits for its processes notices a failure.
+/// Thaws a tree of groups of version 1. Errors are ignored: the caller notices if the processes do not end.
 fn thaw_tree(dir: &Path) {
     fs::write(dir.join("freezer.state"), "THAWED").ok();
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
@@ -135,7 +141,7 @@ fn thaw_tree(dir: &Path) {
     }
 }
 
-/// Removes a tree of groups, the deepest first; false if one is still in use.
+/// Removes a tree of groups, the deepest first. Returns false if a group is still in use.
 fn remove_tree(dir: &Path) -> bool {
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         if entry.path().is_dir() {

@@ -19,6 +19,7 @@ impl ClientProcess {
         let mut command = lab.client(&lab.options.helper.to_string_lossy());
         command.arg("demo-client").args(args).envs(env.iter().copied());
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+
         let line = line(&command);
         let child = command.spawn().map_err(|source| LabError::Start { command: line.clone(), source })?;
         Ok(Self { line, child: Some(child) })
@@ -35,25 +36,27 @@ impl ClientProcess {
     }
 
     fn finish<T: DeserializeOwned>(mut self, stop: bool) -> Result<T, LabError> {
-        let start = |source| LabError::Start { command: self.line.clone(), source };
+        let start_error = |source| LabError::Start { command: self.line.clone(), source };
         let mut child = self.child.take().ok_or_else(|| LabError::NoPower("a client".into()))?;
+
         let stdin = child.stdin.take();
         if stop {
             drop(stdin);
         }
-        let said = child.wait_with_output().map_err(start)?;
-        if !said.status.success() {
-            let text = String::from_utf8_lossy(&said.stderr).trim().to_owned();
-            return Err(LabError::Failed { command: self.line.clone(), status: said.status, said: text });
+
+        let output = child.wait_with_output().map_err(start_error)?;
+        if !output.status.success() {
+            let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+            return Err(LabError::Failed { command: self.line.clone(), status: output.status, said: stderr });
         }
-        serde_json::from_slice(&said.stdout).map_err(|e| start(e.into()))
+        serde_json::from_slice(&output.stdout).map_err(|e| start_error(e.into()))
     }
 }
 
 impl Drop for ClientProcess {
     fn drop(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // `kill` fails if it has ended already; `wait` reaps it in both cases.
+            // `kill` fails if the child has ended already; `wait` reaps it in both cases.
             child.kill().ok();
             child.wait().ok();
         }

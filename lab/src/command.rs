@@ -20,7 +20,7 @@ pub enum LabError {
     Failed {
         command: String,
         status: ExitStatus,
-        /// What it printed on standard error, or else on standard output.
+        /// What the command printed on standard error, or else on standard output.
         said: String,
     },
     #[error("can't {what} {}", path.display())]
@@ -64,13 +64,14 @@ pub(crate) fn line(command: &Command) -> String {
 
 /// Runs a command without standard input and returns its output; an exit code other than 0 is an error.
 pub fn output(command: &mut Command) -> Result<String, LabError> {
-    let said = output_and_status(command)?;
-    if said.status.success() {
-        return Ok(String::from_utf8_lossy(&said.stdout).into_owned());
+    let output = output_and_status(command)?;
+    if output.status.success() {
+        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
-    let text = if said.stderr.is_empty() { &said.stdout } else { &said.stderr };
-    let said_text = String::from_utf8_lossy(text).trim().to_owned();
-    Err(LabError::Failed { command: line(command), status: said.status, said: said_text })
+
+    let stream = if output.stderr.is_empty() { &output.stdout } else { &output.stderr };
+    let message = String::from_utf8_lossy(stream).trim().to_owned();
+    Err(LabError::Failed { command: line(command), status: output.status, said: message })
 }
 
 /// Runs a command and returns its output and exit code.

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use thermidor_cli::lab::LabCommand;
 use thermidor_host::paths::this_program;
 
-/// Runs a command. `thermidor` is the program for the radiators; the one beside this program if `None`.
+/// Runs a command. The radiators run the program `thermidor`, or the one beside this program if that is `None`.
 pub fn run(command: LabCommand, thermidor: Option<PathBuf>) -> Result<ExitCode> {
     match command {
         LabCommand::Demo { keep, skip_story } => demo::run(options(thermidor)?, keep, skip_story)?,
@@ -42,11 +42,13 @@ fn lab_run(options: Options, command: &[String]) -> Result<ExitCode> {
     let options = options.with_images(&home_images(), &|text| eprintln!("{text}"))?;
     let lab = Lab::new(&format!("run-{}", std::process::id()), &["bench"], options)?;
     lab.engines_ready()?;
+
     let here = std::env::current_dir()?;
     let mut run = lab.radiator("bench")?.command("sh")?;
     run.args(["-c", r#"mount --make-rshared / && cd "$1" && shift && exec "$@""#, "lab"])
         .arg(here)
         .args(command);
+
     let status = run.env("THERMIDOR_TEST_DOCKER", "/run/docker.sock").status()?;
     Ok(ExitCode::from(status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(1)))
 }

@@ -6,13 +6,13 @@ use super::command::LabError;
 use super::namespaces::Machine;
 use std::path::Path;
 
-/// `EXT4_IOC_SHUTDOWN` without a final write of the journal: the file system stays exactly as it is on the disk.
-const CUT: &str = r#"my $how = pack("L", 2);
+/// Calls `EXT4_IOC_SHUTDOWN` without a final write of the journal, so the file system stays exactly as it is on disk.
+const CUT_SCRIPT: &str = r#"my $how = pack("L", 2);
 open(my $disk, "<", $ARGV[0]) or die "open $ARGV[0]: $!";
 ioctl($disk, 0x8004587d, $how) or die "cut $ARGV[0]: $!";"#;
 
 /// Writes until nothing more fits. `dd` ends with an error then, as intended.
-const FILL: &str = "for size in 1M 512; do
+const FILL_SCRIPT: &str = "for size in 1M 512; do
   dd if=/dev/zero of=$THERMIDOR_DATA/ballast bs=$size oflag=append conv=notrunc 2>&1 || :
 done";
 
@@ -27,32 +27,32 @@ pub fn mount_script(disk: &Path, mib: u64, folder: &Path) -> String {
     )
 }
 
-/// Stops the disk that is mounted there. Data that the kernel has not written yet is lost.
+/// Stops the disk that is mounted on `folder`. Data that the kernel has not written yet is lost.
 pub fn cut(machine: &Machine, folder: &Path) -> Result<(), LabError> {
-    super::command::output(machine.command("perl").args(["-e", CUT]).arg(folder)).map(drop)
+    super::command::output(machine.command("perl").args(["-e", CUT_SCRIPT]).arg(folder)).map(drop)
 }
 
 impl Radiator {
-    /// Stops the ext4 that is mounted there, as a power cut does.
+    /// Stops the ext4 that is mounted on `folder`, as a power cut does.
     pub fn cut_disk(&self, folder: &Path) -> Result<(), LabError> {
-        super::command::output(self.command("perl")?.args(["-e", CUT]).arg(folder)).map(drop)
+        super::command::output(self.command("perl")?.args(["-e", CUT_SCRIPT]).arg(folder)).map(drop)
     }
 
-    /// Fills its own disk. The file system still frees some blocks afterwards, so a disk that is to stay full is filled
-    /// repeatedly.
+    /// Fills the radiator's own disk. The file system still frees some blocks afterwards, so a disk that is to stay
+    /// full is filled repeatedly.
     pub fn fill_disk(&self) -> Result<(), LabError> {
-        self.add_ballast(FILL)
+        self.add_ballast(FILL_SCRIPT)
     }
 
-    /// Fills its own disk at once, except for so many MiB.
+    /// Fills the radiator's own disk at once, except for `free_mib`.
     pub fn fill_disk_except(&self, free_mib: u64) -> Result<(), LabError> {
         self.add_ballast(&format!(
             "cd $THERMIDOR_DATA && fallocate -l $(($(df -k --output=avail . | tail -1) - {free_mib} * 1024))k ballast"
         ))
     }
 
-    /// Creates empty files on its own disk until only so many more fit, give or take what others create and delete
-    /// meanwhile.
+    /// Creates empty files on the radiator's own disk until only `free_files` more fit, give or take what other
+    /// processes create and delete meanwhile.
     pub fn use_up_files_except(&self, free_files: u64) -> Result<(), LabError> {
         self.add_ballast(&format!(
             "mkdir $THERMIDOR_DATA/ballast && cd $THERMIDOR_DATA/ballast && \
@@ -69,7 +69,7 @@ impl Radiator {
         self.run("sh", &["-c", script]).map(drop)
     }
 
-    /// Deletes what its disk was filled with.
+    /// Deletes what the radiator's disk was filled with.
     pub fn free_disk(&self) -> Result<(), LabError> {
         self.run("sh", &["-c", "rm -rf $THERMIDOR_DATA/ballast"]).map(drop)
     }

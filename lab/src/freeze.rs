@@ -10,20 +10,21 @@ use std::fs;
 use std::path::Path;
 
 /// How often a group is checked for processes that were started meanwhile.
-const LOOKS_MAX: usize = 50;
+const PASSES_MAX: usize = 50;
 
 /// Stops all processes in a group. The volumes' processes come last, since others wait for them. A process that waits
 /// in the kernel stops when it returns from there, before it does anything else.
 pub fn freeze(group: &Cgroup) -> Result<(), LabError> {
     let mut stopped = BTreeSet::new();
-    for _ in 0..LOOKS_MAX {
+    for _ in 0..PASSES_MAX {
         let fresh: Vec<u32> = group.pids().into_iter().filter(|pid| !stopped.contains(pid)).collect();
         if fresh.is_empty() {
             return Ok(());
         }
+
         let (volumes, others): (Vec<u32>, Vec<u32>) = fresh.iter().partition(|pid| serves_volume(**pid));
         for pid in others.into_iter().chain(volumes) {
-            send(pid, Signal::STOP)?;
+            send_signal(pid, Signal::STOP)?;
         }
         stopped.extend(fresh);
     }
@@ -34,7 +35,7 @@ pub fn freeze(group: &Cgroup) -> Result<(), LabError> {
 pub fn thaw(group: &Cgroup) -> Result<(), LabError> {
     let (volumes, others): (Vec<u32>, Vec<u32>) =
         group.pids().into_iter().partition(|pid| serves_volume(*pid));
-    volumes.into_iter().chain(others).try_for_each(|pid| send(pid, Signal::CONT))
+    volumes.into_iter().chain(others).try_for_each(|pid| send_signal(pid, Signal::CONT))
 }
 
 /// Whether this is a volume's process or its watchdog.
@@ -44,10 +45,10 @@ fn serves_volume(pid: u32) -> bool {
     line.split(|b| *b == 0).nth(1).is_some_and(|verb| verb.starts_with(b"volume-"))
 }
 
-fn send(pid: u32, signal: Signal) -> Result<(), LabError> {
+fn send_signal(pid: u32, signal: Signal) -> Result<(), LabError> {
     let Some(number) = i32::try_from(pid).ok().and_then(Pid::from_raw) else { return Ok(()) };
     match kill_process(number, signal) {
-        // It has ended meanwhile.
+        // `SRCH` means that the process has ended meanwhile.
         Ok(()) | Err(Errno::SRCH) => Ok(()),
         Err(e) => Err(at("signal the process of", Path::new(&format!("/proc/{pid}")))(e.into())),
     }

@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 /// The name server of all machines (RFC 5737).
 const NAME_SERVER: &str = "203.0.113.53";
 
-/// For a machine with its own `/run`, into which `/etc/resolv.conf` may point.
+/// Returns a script that sets the name server. The machine needs its own `/run`, where `/etc/resolv.conf` may point.
 fn name_server_script() -> String {
     format!(
         "echo 'nameserver {NAME_SERVER}' >/run/lab-resolv.conf\n\

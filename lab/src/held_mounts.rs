@@ -21,6 +21,7 @@ impl HeldMounts {
     pub fn of(pids: &[u32]) -> Self {
         let mut held = Self::default();
         let mut seen: BTreeSet<_> = fs::read_link("/proc/self/ns/mnt").into_iter().collect();
+
         for pid in pids {
             let path = format!("/proc/{pid}/ns/mnt");
             let Ok(namespace) = fs::read_link(&path) else { continue };
@@ -48,10 +49,10 @@ impl HeldMounts {
         Ok(())
     }
 
-    /// Detaches the loop devices on those file systems, then closes the namespaces.
+    /// Detaches the loop devices on the FUSE file systems, then closes the namespaces.
     pub fn release(self) -> Result<(), LabError> {
         if !self.fuse.is_empty() {
-            for device in over(&loop_devices()?, &self.fuse) {
+            for device in backed_by(&loop_devices()?, &self.fuse) {
                 // The device is still mounted, so the kernel detaches it after the last unmount.
                 output(Command::new("losetup").args(["--detach", &device]))?;
             }
@@ -68,7 +69,7 @@ fn loop_devices() -> Result<String, LabError> {
 }
 
 /// The loop devices whose files are on one of these file systems.
-fn over(list: &str, fuse: &BTreeSet<String>) -> Vec<String> {
+fn backed_by(list: &str, fuse: &BTreeSet<String>) -> Vec<String> {
     let device = |line: &str| {
         let (name, backing) = line.split_once(char::is_whitespace)?;
         fuse.contains(backing.trim()).then(|| name.to_owned())
@@ -79,7 +80,7 @@ fn over(list: &str, fuse: &BTreeSet<String>) -> Vec<String> {
 /// One attachment of a loop device to a file. The device may be attached to another file later.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Loop {
-    /// `/dev/loop3`
+    /// The device's path, such as `/dev/loop3`.
     pub device: String,
     /// The kernel's number of this attachment.
     sequence: String,
@@ -88,24 +89,24 @@ pub struct Loop {
 impl Loop {
     /// The loop devices whose files are on FUSE file systems in these processes' mount namespaces.
     pub fn of(pids: &[u32]) -> Result<Vec<Self>, LabError> {
-        let devices = over(&loop_devices()?, &HeldMounts::of(pids).fuse);
-        let known = |device: String| {
-            let path = block(&device).join("diskseq");
+        let devices = backed_by(&loop_devices()?, &HeldMounts::of(pids).fuse);
+        let to_attachment = |device: String| {
+            let path = sysfs_dir(&device).join("diskseq");
             let sequence = fs::read_to_string(&path).map_err(at("read", &path))?;
             Ok(Self { device, sequence })
         };
-        devices.into_iter().map(known).collect()
+        devices.into_iter().map(to_attachment).collect()
     }
 
     /// Whether the device is still attached to the same file.
     pub fn is_attached(&self) -> bool {
-        let block = block(&self.device);
-        block.join("loop/backing_file").exists()
-            && fs::read_to_string(block.join("diskseq")).is_ok_and(|now| now == self.sequence)
+        let sysfs_dir = sysfs_dir(&self.device);
+        sysfs_dir.join("loop/backing_file").exists()
+            && fs::read_to_string(sysfs_dir.join("diskseq")).is_ok_and(|now| now == self.sequence)
     }
 }
 
-fn block(device: &str) -> PathBuf {
+fn sysfs_dir(device: &str) -> PathBuf {
     Path::new("/sys/block").join(device.trim_start_matches("/dev/"))
 }
 
@@ -124,7 +125,7 @@ mod tests {
     #[test]
     fn loop_devices_are_told_by_what_they_are_over() {
         let list = "/dev/loop1         0:40\n/dev/loop19       0:56 \n/dev/loop2        254:0\n";
-        assert_eq!(over(list, &["0:56".to_owned()].into()), ["/dev/loop19"]);
+        assert_eq!(backed_by(list, &["0:56".to_owned()].into()), ["/dev/loop19"]);
     }
 
     #[test]

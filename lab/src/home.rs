@@ -15,12 +15,13 @@ use thermidor_planner::voters::VOTERS_MAX;
 
 /// The port of a member's listener.
 const HOME_PORT: u16 = 7470;
-/// How long one command may take, s.
-const COMMAND_S: u64 = 60;
-/// How long `apply` may take, s. It waits until a changed image has been healthy for a minute.
-const APPLY_S: u64 = 300;
+
+/// How long one command may take.
+const COMMAND_TIMEOUT_S: u64 = 60;
+/// How long `apply` may take. It waits until a changed image has been healthy for a minute.
+const APPLY_TIMEOUT_S: u64 = 300;
 /// How long the daemon may take to send the status.
-const STATUS_MAX: Duration = Duration::from_secs(10);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Asks for the status, and reads only the parts that every released version sends.
 struct StatusParts;
@@ -47,14 +48,14 @@ pub struct Status {
     pub volumes: Vec<Volume>,
     /// Messages for a person.
     pub warnings: Vec<String>,
-    /// `None`: home.yaml names none.
+    /// `None` if home.yaml names no tie-breaker.
     pub tie_breaker: Option<TieBreaker>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
 pub struct TieBreaker {
     pub armed: bool,
-    /// Why it is not armed.
+    /// Why the tie-breaker is not armed.
     pub why: Option<String>,
 }
 
@@ -70,15 +71,12 @@ pub struct Member {
     pub votes: bool,
     /// IP and port.
     pub address: Option<String>,
-    /// °C
     pub temperature_c: Option<f64>,
-    /// °C
     pub target_c: Option<f64>,
-    /// W
     pub demand_w: Option<f64>,
-    /// How it heats.
+    /// How the member heats.
     pub heat: Option<HeatReport>,
-    /// Time since the leader last heard of it, ms.
+    /// The time since the leader last heard from this member.
     pub silent_ms: Option<u64>,
     /// Problems on this member.
     pub troubles: Vec<String>,
@@ -90,7 +88,7 @@ pub struct Service {
     /// The radiator that may run the service.
     pub active: Option<String>,
     pub state: ServiceState,
-    /// Raised each time another radiator becomes active.
+    /// A number that rises each time another radiator becomes active.
     pub epoch: u64,
     pub reason: String,
 }
@@ -104,13 +102,13 @@ pub struct Volume {
 #[derive(Debug, Clone, Deserialize)]
 pub struct Replica {
     pub radiator: String,
-    /// Whether it has every acknowledged write.
+    /// Whether the replica has every acknowledged write.
     pub in_sync: bool,
     pub state: ReplicaCondition,
 }
 
 impl Status {
-    /// CI cuts long lines.
+    /// Formats the status on several lines, because CI cuts long ones.
     fn lines(&self) -> String {
         let Self { quorum, leader, address, radiators, services, volumes, warnings, tie_breaker, .. } = self;
         format!(
@@ -155,11 +153,11 @@ impl Status {
 
     /// The radiator that needs the most heat.
     pub fn highest_demand(&self) -> Option<&Member> {
-        let wants = |m: &&Member| m.demand_w.is_some();
+        let has_demand = |m: &&Member| m.demand_w.is_some();
         let order = |a: &&Member, b: &&Member| {
             a.demand_w.unwrap_or(f64::MIN).total_cmp(&b.demand_w.unwrap_or(f64::MIN))
         };
-        self.radiators.iter().filter(wants).max_by(order)
+        self.radiators.iter().filter(has_demand).max_by(order)
     }
 }
 
@@ -168,68 +166,75 @@ impl Status {
 pub struct Home {
     pub lab: Lab,
     /// The radiator on which commands are run.
-    seat: String,
+    current: String,
 }
 
 impl Home {
-    pub fn new(lab: Lab, seat: &str) -> Self {
-        Self { lab, seat: seat.to_owned() }
+    pub fn new(lab: Lab, current: &str) -> Self {
+        Self { lab, current: current.to_owned() }
     }
 
     /// The radiator on which commands are run.
     pub fn current_radiator(&self) -> &str {
-        &self.seat
+        &self.current
     }
 
     /// Runs commands on that radiator from now on.
     pub fn switch_to(&mut self, radiator: &str) {
-        self.seat = radiator.to_owned();
+        self.current = radiator.to_owned();
     }
 
     /// Runs a command on a radiator, prints it with its output, and returns its standard output. An exit code other
     /// than 0 is an error.
     pub fn run_on(&self, radiator: &str, args: &[&str]) -> Result<String> {
-        self.run_within(COMMAND_S, radiator, args)
+        self.run_within(COMMAND_TIMEOUT_S, radiator, args)
     }
 
     fn run_within(&self, limit_s: u64, radiator: &str, args: &[&str]) -> Result<String> {
         println!("  {radiator}# thermidor {}", args.join(" "));
-        let said = self.lab.radiator(radiator)?.thermidor(args, limit_s)?;
-        let text = shown(&said);
+        let output = self.lab.radiator(radiator)?.thermidor(args, limit_s)?;
+        let text = combined_output(&output);
         text.lines().for_each(|line| println!("    {line}"));
-        if !said.status.success() {
+
+        if !output.status.success() {
             bail!("`thermidor {}` on {radiator} failed: {}", args.join(" "), text.trim());
         }
-        Ok(String::from_utf8_lossy(&said.stdout).into_owned())
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
     /// Runs a command that must fail, and returns its output.
     pub fn expect_refusal_on(&self, radiator: &str, args: &[&str]) -> Result<String> {
         println!("  {radiator}# thermidor {}", args.join(" "));
-        let said = self.lab.radiator(radiator)?.thermidor(args, COMMAND_S)?;
-        let text = shown(&said);
+        let output = self.lab.radiator(radiator)?.thermidor(args, COMMAND_TIMEOUT_S)?;
+        let text = combined_output(&output);
         text.lines().for_each(|line| println!("    {line}"));
-        anyhow::ensure!(!said.status.success(), "`thermidor {}` was not refused", args.join(" "));
+        anyhow::ensure!(!output.status.success(), "`thermidor {}` was not refused", args.join(" "));
         Ok(text)
     }
 
     /// [`Home::run_on`], on the radiator where commands are run.
     pub fn run_here(&self, args: &[&str]) -> Result<String> {
-        self.run_on(&self.seat, args)
+        self.run_on(&self.current, args)
     }
 
     /// Stores a secret. Its value is passed on standard input and not printed.
     pub fn set_secret(&self, name: &str, value: &str) -> Result<()> {
-        println!("  {}# thermidor secret set {name}    (the value is typed and not shown)", self.seat);
-        let radiator = self.lab.radiator(&self.seat)?;
-        let mut command = radiator.thermidor_command(&["secret", "set", name], COMMAND_S)?;
+        println!("  {}# thermidor secret set {name}    (the value is typed and not shown)", self.current);
+        let radiator = self.lab.radiator(&self.current)?;
+        let mut command = radiator.thermidor_command(&["secret", "set", name], COMMAND_TIMEOUT_S)?;
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+
         let mut child = command.spawn().context("start thermidor")?;
         if let Some(mut stdin) = child.stdin.take() {
             stdin.write_all(value.as_bytes()).context("type the secret")?;
         }
-        let said = child.wait_with_output().context("store the secret")?;
-        anyhow::ensure!(said.status.success(), "the secret was not stored: {}", shown(&said).trim());
+
+        let output = child.wait_with_output().context("store the secret")?;
+        anyhow::ensure!(
+            output.status.success(),
+            "the secret was not stored: {}",
+            combined_output(&output).trim()
+        );
         Ok(())
     }
 
@@ -238,12 +243,13 @@ impl Home {
         self.form_with(&[])
     }
 
-    /// The same with more arguments for `init`.
-    pub fn form_with(&self, more: &[&str]) -> Result<()> {
+    /// Like [`Home::form`], with more arguments for `init`.
+    pub fn form_with(&self, extra_args: &[&str]) -> Result<()> {
         let names: Vec<String> = self.lab.radiators().iter().map(|r| r.name().to_owned()).collect();
         let [first, rest @ ..] = names.as_slice() else { bail!("the lab has no radiators") };
         self.lab.engines_ready()?;
-        self.init("maison", first, more)?;
+        self.init("maison", first, extra_args)?;
+
         for name in rest {
             self.join(name, &[])?;
             self.start_units(name, true)?;
@@ -251,6 +257,7 @@ impl Home {
                 s.member(name).is_some_and(|m| m.state == RadiatorState::On)
             })?;
         }
+
         let votes = match names.len() {
             1 | 2 => 1,
             3 | 4 => 3,
@@ -261,10 +268,10 @@ impl Home {
     }
 
     /// Founds a home on a radiator and waits until its daemon leads.
-    pub fn init(&self, home: &str, radiator: &str, more: &[&str]) -> Result<()> {
+    pub fn init(&self, home: &str, radiator: &str, extra_args: &[&str]) -> Result<()> {
         let listen = self.listener(radiator)?;
         let mut args = vec!["init", home, "--radiator", radiator, "--listen", &listen];
-        args.extend(more);
+        args.extend(extra_args);
         self.run_on(radiator, &args)?;
         self.start_units(radiator, true)?;
         self.wait(60, "the first radiator's daemon", |s| s.leader.is_some()).map(drop)
@@ -282,8 +289,8 @@ impl Home {
 
     /// Creates a code with which another home can become a friend of that radiator's home.
     pub fn friends_code(&self, radiator: &str) -> Result<String> {
-        let said = self.run_on(radiator, &["friend", "invite", "--no-wait"])?;
-        Ok(said.lines().next().context("no code was printed")?.trim().to_owned())
+        let output = self.run_on(radiator, &["friend", "invite", "--no-wait"])?;
+        Ok(output.lines().next().context("no code was printed")?.trim().to_owned())
     }
 
     /// Makes the homes of two radiators friends: one creates a code, the other one enters it, and both confirm the
@@ -297,15 +304,15 @@ impl Home {
 
     /// Waits until the vault of a radiator's only friend accepts it: a vault reads its list of friends once a second.
     pub fn wait_for_only_friend(&self, limit_s: u64, radiator: &str) -> Result<()> {
-        self.reaches_whom(limit_s, radiator, |_| true)
+        self.wait_until_reachable(limit_s, radiator, |_| true)
     }
 
     /// Waits until the vault of this friend accepts the radiator.
     pub fn wait_for_friend(&self, limit_s: u64, radiator: &str, friend: &str) -> Result<()> {
-        self.reaches_whom(limit_s, radiator, |line| line["home"] == friend)
+        self.wait_until_reachable(limit_s, radiator, |line| line["home"] == friend)
     }
 
-    fn reaches_whom(
+    fn wait_until_reachable(
         &self,
         limit_s: u64,
         radiator: &str,
@@ -313,8 +320,8 @@ impl Home {
     ) -> Result<()> {
         until(Duration::from_secs(limit_s), "the friend's vault to accept this home", || {
             std::thread::sleep(Duration::from_millis(300));
-            let said = self.lab.radiator(radiator)?.thermidor(&["friend", "ls", "-o", "json"], 60)?;
-            let list: serde_json::Value = serde_json::from_slice(&said.stdout).unwrap_or_default();
+            let output = self.lab.radiator(radiator)?.thermidor(&["friend", "ls", "-o", "json"], 60)?;
+            let list: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
             let mut lines = list["items"].as_array().into_iter().flatten();
             Ok(lines.any(|line| is_meant(line) && line["reachable"] == true).then_some(()))
         })?;
@@ -322,20 +329,20 @@ impl Home {
     }
 
     /// Lets a machine join, with more arguments for `join`. Does not start its processes.
-    pub fn join(&self, name: &str, more: &[&str]) -> Result<()> {
+    pub fn join(&self, name: &str, extra_args: &[&str]) -> Result<()> {
         let invited = self.run_here(&["invite"])?;
         let token = invited.lines().next().context("invite printed no token")?.trim();
         let listen = self.listener(name)?;
         let mut args = vec!["join", token, "--radiator", name, "--listen", &listen];
-        args.extend(more);
+        args.extend(extra_args);
         self.run_on(name, &args).map(|_| ())
     }
 
     /// Starts a member's processes; a witness has no ingress.
-    pub fn start_units(&self, name: &str, passes_on: bool) -> Result<()> {
+    pub fn start_units(&self, name: &str, with_ingress: bool) -> Result<()> {
         let radiator: &Radiator = self.lab.radiator(name)?;
         radiator.spawn(&["guard"])?;
-        if passes_on {
+        if with_ingress {
             radiator.spawn(&["ingress"])?;
         }
         radiator.spawn(&["run"])?;
@@ -347,14 +354,20 @@ impl Home {
         self.apply_with(yaml, &[])
     }
 
-    /// The same with more arguments for `apply`.
-    pub fn apply_with(&self, yaml: &str, more: &[&str]) -> Result<()> {
-        let path = self.lab.radiator(&self.seat)?.dir().join("home.yaml");
+    /// Like [`Home::apply`], with more arguments for the command.
+    pub fn apply_with(&self, yaml: &str, extra_args: &[&str]) -> Result<()> {
+        let path = self.lab.radiator(&self.current)?.dir().join("home.yaml");
         let file = path.to_string_lossy();
         let apply = || {
             std::fs::write(&path, yaml).context("write home.yaml")?;
-            self.run_within(APPLY_S, &self.seat, &[&["apply", &file, "--yes"], more].concat()).map(drop)
+            self.run_within(
+                APPLY_TIMEOUT_S,
+                &self.current,
+                &[&["apply", &file, "--yes"], extra_args].concat(),
+            )
+            .map(drop)
         };
+
         match apply() {
             // The home was changed from elsewhere. This follows the hint for taking that back.
             Err(e) if e.to_string().contains("these files are outdated") => {
@@ -370,38 +383,39 @@ impl Home {
         Ok(format!("{}:{HOME_PORT}", self.lab.radiator(name)?.address()))
     }
 
-    /// The home's status; `None` if the home does not answer. It asks the daemon as `thermidor status` does: starting
-    /// that ten times a second would take the processor from the radiators.
+    /// Returns the home's status, or `None` if the home does not respond. It queries the daemon directly: starting
+    /// `thermidor status` ten times a second would take the processor from the radiators.
     pub fn status(&self) -> Result<Option<Status>, LabError> {
-        self.status_on(&self.seat)
+        self.status_on(&self.current)
     }
 
-    /// The same from that radiator.
+    /// Like [`Home::status`], from the daemon of `radiator`.
     pub fn status_on(&self, radiator: &str) -> Result<Option<Status>, LabError> {
         let paths = self.lab.radiator(radiator)?.paths()?;
-        Ok(client::follow(&paths, StatusParts, Some(STATUS_MAX), |_| true).ok().flatten())
+        Ok(client::follow(&paths, StatusParts, Some(STATUS_TIMEOUT), |_| true).ok().flatten())
     }
 
     /// Waits until the status meets a condition; the error contains the last status.
     pub fn wait(&self, limit_s: u64, what: &str, wanted: impl Fn(&Status) -> bool) -> Result<Status> {
         let mut last = None;
-        let found = until(Duration::from_secs(limit_s), what, || {
+        let waited = until(Duration::from_secs(limit_s), what, || {
             std::thread::sleep(Duration::from_millis(100));
             let status = self.status()?;
             let done = status.clone().filter(|s| wanted(s));
             last = status.or(last.take());
             Ok(done)
         });
-        found.with_context(|| match &last {
+
+        waited.with_context(|| match &last {
             Some(status) => format!("waiting for {what}, the last status was\n{}", status.lines()),
             None => "the home returned no status".into(),
         })
     }
 }
 
-fn shown(said: &Output) -> String {
-    let mut text = String::from_utf8_lossy(&said.stdout).into_owned();
-    text.push_str(&String::from_utf8_lossy(&said.stderr));
+fn combined_output(output: &Output) -> String {
+    let mut text = String::from_utf8_lossy(&output.stdout).into_owned();
+    text.push_str(&String::from_utf8_lossy(&output.stderr));
     text
 }
 

@@ -22,13 +22,14 @@ use thermidor_services::recipe::yacy;
 /// The tag of the base image, which Dockerfiles name in `FROM`.
 pub const BASE: &str = "debian:trixie-slim";
 const BASE_FILE: &str = "base-trixie.tar";
-/// A seed stays for so long, because labs with different images take turns.
-const SEED_KEPT: Duration = Duration::from_secs(24 * 3600);
+
+/// How long an unused seed is kept, because labs with different images take turns.
+const SEED_RETENTION: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Image {
     pub tag: String,
-    /// The source that it is built from.
+    /// The source that the image is built from.
     pub context: BuildSource,
 }
 
@@ -50,7 +51,7 @@ impl BuildSource {
 }
 
 impl Image {
-    /// `None` if it is not built.
+    /// Returns the image of a recipe, or `None` if that is not built from source.
     pub(crate) fn of_recipe(image: ImageSource) -> Option<Self> {
         let tag = image.reference();
         let ImageSource::Build { context, .. } = image else { return None };
@@ -77,7 +78,7 @@ pub fn home_images() -> Vec<Image> {
     std::iter::once(record()).chain(recipes.into_iter().filter_map(Image::of_recipe)).collect()
 }
 
-/// Those of them that the demo runs.
+/// The images that the demo runs.
 pub fn demo_images() -> Vec<Image> {
     [mail_image(), jobs_image()].into_iter().filter_map(Image::of_recipe).collect()
 }
@@ -121,7 +122,7 @@ fn refer_to_layers(from: &Path, to: &Path) -> Result<(), LabError> {
             let made = match fs::read_link(&part) {
                 Ok(target) => symlink(target, &copy),
                 Err(_) if part.ends_with("diff") => symlink(&part, &copy),
-                // The kernel's working folder, which it fills anew.
+                // This is the kernel's working folder, which it fills anew.
                 Err(_) if part.is_dir() => fs::create_dir(&copy),
                 Err(_) => fs::copy(&part, &copy).map(drop),
             };
@@ -131,7 +132,7 @@ fn refer_to_layers(from: &Path, to: &Path) -> Result<(), LabError> {
     Ok(())
 }
 
-/// If `may_refer`, the copy works only for as long as the original is there.
+/// Copies an engine's store. If `may_refer` is set, the copy works only for as long as the original exists.
 fn copy_store(from: &Path, to: &Path, may_refer: bool) -> Result<(), LabError> {
     fs::create_dir_all(to).map_err(at("make", to))?;
     for path in entries(from)? {
@@ -139,6 +140,7 @@ fn copy_store(from: &Path, to: &Path, may_refer: bool) -> Result<(), LabError> {
             refer_to_layers(&path, &to.join("overlay2"))?;
             continue;
         }
+
         let is_layers = LAYERS.iter().any(|name| path.ends_with(name));
         let linked = is_layers && output(Command::new("cp").arg("-al").arg(&path).arg(to)).is_ok();
         if !linked {
@@ -159,9 +161,14 @@ fn digest(images: &[Image]) -> String {
     hash.finalize().to_hex()[..16].to_owned()
 }
 
-/// Returns the seed with these images, and builds it in the folder `cache` first if necessary. `say` prints messages
-/// about long steps; `reaper` is the same as for a lab.
-pub fn seed(cache: &Path, images: &[Image], reaper: &[String], say: &dyn Fn(&str)) -> Result<Seed, LabError> {
+/// Returns the seed with these images, and builds it in the folder `cache` first if necessary. `report` prints
+/// messages about long steps; `reaper` is the same as for a lab.
+pub fn seed(
+    cache: &Path,
+    images: &[Image],
+    reaper: &[String],
+    report: &dyn Fn(&str),
+) -> Result<Seed, LabError> {
     let _lock = lock(cache)?;
     let cache = &fs::canonicalize(cache).map_err(at("find", cache))?;
     let name = format!("seed-{}", digest(images));
@@ -169,34 +176,39 @@ pub fn seed(cache: &Path, images: &[Image], reaper: &[String], say: &dyn Fn(&str
     if done.exists() {
         return Seed::take(done);
     }
+
     if !cache.join(BASE_FILE).exists() {
-        say("making the Debian base image with debootstrap; this takes about a minute, the first time only");
+        report(
+            "making the Debian base image with debootstrap; this takes about a minute, the first time only",
+        );
     }
     let tags: Vec<&str> = images.iter().map(|image| image.tag.as_str()).collect();
-    say(&format!("building the images {}...", [&[BASE], &tags[..]].concat().join(", ")));
+    report(&format!("building the images {}...", [&[BASE], &tags[..]].concat().join(", ")));
     build(cache, images, reaper)?;
+
+    // The seed gets its name only when it is complete.
     let unfinished = cache.join("seed.part");
     remove_tree(&unfinished)?;
     copy_store(&cache.join("store"), &unfinished, false)?;
-    remove_unused(cache, SEED_KEPT)?;
+    remove_unused(cache, SEED_RETENTION)?;
     fs::rename(&unfinished, &done).map_err(at("rename", &unfinished))?;
     Seed::take(done)
 }
 
-/// The same in a folder of its own below `cache`. A seed has every image that was ever built in its folder, so large
-/// ones are kept apart from those that all labs copy.
+/// Like [`seed`], in a folder of its own below `cache`. A seed has every image that was ever built in its folder, so
+/// large images are kept apart from those that all labs copy.
 pub fn seed_apart(
     cache: &Path,
     folder: &str,
     images: &[Image],
     reaper: &[String],
-    say: &dyn Fn(&str),
+    report: &dyn Fn(&str),
 ) -> Result<Seed, LabError> {
     let apart = cache.join(folder);
     let link = apart.join(BASE_FILE);
     if !link.exists() {
         if !cache.join(BASE_FILE).exists() {
-            seed(cache, &[], reaper, say)?;
+            seed(cache, &[], reaper, report)?;
         }
         let _lock = lock(cache)?;
         fs::create_dir_all(&apart).map_err(at("make", &apart))?;
@@ -205,7 +217,8 @@ pub fn seed_apart(
             fs::hard_link(cache.join(BASE_FILE), &link).map_err(at("make", &link))?;
         }
     }
-    seed(&apart, images, reaper, say)
+
+    seed(&apart, images, reaper, report)
 }
 
 /// Makes the folder, and waits until nobody else builds in it.
@@ -217,14 +230,16 @@ fn lock(cache: &Path) -> Result<File, LabError> {
     Ok(lock)
 }
 
-/// Removes seeds that are older than `kept` and that no lab on this computer uses.
-fn remove_unused(cache: &Path, kept: Duration) -> Result<(), LabError> {
+/// Removes seeds that are older than `retention` and that no lab on this computer uses.
+fn remove_unused(cache: &Path, retention: Duration) -> Result<(), LabError> {
     for old in fs::read_dir(cache).map_err(at("read", cache))?.flatten() {
         if old.file_name().to_string_lossy().starts_with("seed-") {
             let folder = File::open(old.path()).map_err(at("open", &old.path()))?;
-            let made =
-                folder.metadata().and_then(|about| about.modified()).map_err(at("read", &old.path()))?;
-            let is_old = made.elapsed().is_ok_and(|age| age >= kept);
+            let made = folder
+                .metadata()
+                .and_then(|metadata| metadata.modified())
+                .map_err(at("read", &old.path()))?;
+            let is_old = made.elapsed().is_ok_and(|age| age >= retention);
             if is_old && flock(&folder, FlockOperation::NonBlockingLockExclusive).is_ok() {
                 remove_tree(&old.path())?;
             }
@@ -244,6 +259,7 @@ fn build(cache: &Path, images: &[Image], reaper: &[String]) -> Result<(), LabErr
     let _registration = Registration::new(&name, &run, reaper)?;
     let group = Cgroup::of_lab(&name)?;
     let machine = Machine::start(group.clone(), OwnNamespaces::Mounts)?;
+
     let script = run.join("build.sh");
     fs::write(&script, include_str!("../images/build.sh")).map_err(at("write", &script))?;
     let mut command = machine.command("bash");
@@ -253,6 +269,7 @@ fn build(cache: &Path, images: &[Image], reaper: &[String]) -> Result<(), LabErr
         fs::write(&context, image.context.bytes()).map_err(at("write", &context))?;
         command.arg(&image.tag).arg(context);
     }
+
     output(&mut command)?;
     machine.end()
 }
@@ -279,10 +296,12 @@ mod tests {
         fs::create_dir(&used).unwrap();
         fs::create_dir(&old).unwrap();
         let seed = Seed::take(used.clone()).unwrap();
-        remove_unused(cache.path(), SEED_KEPT).unwrap();
+
+        remove_unused(cache.path(), SEED_RETENTION).unwrap();
         assert!(old.exists());
         remove_unused(cache.path(), Duration::ZERO).unwrap();
         assert!(used.exists() && !old.exists());
+
         drop(seed);
         // A child of another test shares the lock between its fork and its exec.
         let removed = until(Duration::from_secs(10), "the seed to be removed", || {
@@ -301,6 +320,7 @@ mod tests {
             fs::create_dir_all(from.join(folder)).unwrap();
             fs::write(from.join(folder).join("file"), "x").unwrap();
         }
+
         Seed::take(from.clone()).unwrap().copy_to(&to).unwrap();
         let inode = |path: PathBuf| std::os::unix::fs::MetadataExt::ino(&fs::metadata(path).unwrap());
         assert_eq!(inode(from.join("overlay2/layer/diff")), inode(to.join("overlay2/layer/diff")));

@@ -21,8 +21,9 @@ pub const HOST: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 20);
 pub const BEHIND_CARRIER: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 2);
 /// The carrier's end of that link.
 const CARRIER: Ipv4Addr = Ipv4Addr::new(100, 64, 0, 1);
+
 /// The last byte of a line's first public address.
-const FIRST: u8 = 10;
+const FIRST_HOST: u8 = 10;
 const DELAY_PROGRAM: &str = include_str!("delay.py");
 
 /// Each line has a /24, in which the internet is `.1`. It is not from a range for documentation, because miniupnpd
@@ -52,12 +53,15 @@ pub struct Internet {
 }
 
 impl Internet {
-    /// The name must differ from those of all labs.
+    /// Creates an internet, whose name must differ from those of all labs.
     pub fn new(name: &str, options: &Options) -> Result<Self, LabError> {
         let registration = Registration::new(name, &options.base.join("run").join(name), &options.reaper())?;
         let group = Cgroup::of_lab(name)?;
         let machine = Machine::start(group.child("internet"), OwnNamespaces::NetworkAndMounts)?;
-        machine.script(&format!("{}\n{FORWARD}\nip addr add {HOST}/24 dev lo", gateway::client_script()))?;
+        machine.script(&format!(
+            "{}\n{FORWARDING_SCRIPT}\nip addr add {HOST}/24 dev lo",
+            gateway::client_script()
+        ))?;
         Ok(Self { machine: Arc::new(machine), group, lines: AtomicU8::new(0), _registration: registration })
     }
 
@@ -67,9 +71,10 @@ impl Internet {
         if !lab.options.routed {
             return Err(refused("the lab has no router: set `Options::routed`"));
         }
+
         let number = self.lines.fetch_add(1, Ordering::Relaxed) + 1;
         let provider = address(number, 1);
-        let public = address(number, FIRST);
+        let public = address(number, FIRST_HOST);
         let router = lab.client.clone();
         let edge = match kind {
             LineKind::Public | LineKind::Router => router.clone(),
@@ -78,6 +83,7 @@ impl Internet {
                 Arc::new(Machine::start(group, OwnNamespaces::Network)?)
             }
         };
+
         self.machine.script(&format!(
             "{}\n\
              ip addr add {provider}/24 dev line{number} noprefixroute\n\
@@ -85,6 +91,7 @@ impl Internet {
             cable_script(&format!("line{number}"), &edge),
             address(number, 0)
         ))?;
+
         match kind {
             LineKind::Public => {
                 let server = lab.radiators.first().ok_or_else(|| refused("the lab has no radiator"))?;
@@ -106,8 +113,17 @@ impl Internet {
                 router.script(&nat_script(BEHIND_CARRIER, CARRIER, ""))?;
             }
         }
+
         let internet = self.machine.clone();
-        Ok(Line { kind, number, host: AtomicU8::new(FIRST), internet, edge, router, delay: Mutex::default() })
+        Ok(Line {
+            kind,
+            number,
+            host: AtomicU8::new(FIRST_HOST),
+            internet,
+            edge,
+            router,
+            delay: Mutex::default(),
+        })
     }
 
     /// A command that runs on a host in the internet, which has a `/run` of its own.
@@ -115,9 +131,9 @@ impl Internet {
         self.machine.command(program)
     }
 
-    /// Calls `act` on a thread in that host's network. Sockets that it returns stay there.
-    pub fn as_host<T: Send>(&self, act: impl FnOnce() -> T + Send) -> Result<T, LabError> {
-        self.machine.on_network(act)
+    /// Calls `action` on a thread in that host's network. Sockets that it returns stay there.
+    pub fn as_host<T: Send>(&self, action: impl FnOnce() -> T + Send) -> Result<T, LabError> {
+        self.machine.on_network(action)
     }
 }
 
@@ -149,7 +165,7 @@ impl Line {
         self.router.script(&ports.iter().map(rule).collect::<String>()).map(drop)
     }
 
-    /// Makes the outer NAT forget a connection that has been silent for so long. Neither end is told.
+    /// Makes the outer NAT forget a connection that has been silent for `idle_s`. Neither end is notified.
     pub fn forget_after(&self, idle_s: u32) -> Result<(), LabError> {
         self.ensure_nat("a NAT that forgets")?;
         let setting = "/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_established";
@@ -165,12 +181,13 @@ impl Line {
         self.edge.script(&script).map(drop)
     }
 
-    /// Gives the line another public address. Open connections die, and neither end is told.
+    /// Gives the line another public address. Open connections die, and neither end is notified.
     pub fn change_address(&self) -> Result<Ipv4Addr, LabError> {
         self.ensure_nat("a new address")?;
         let old = self.address();
         let number = self.number;
         self.host.fetch_add(1, Ordering::Relaxed);
+
         // With a neighbour that does not exist, the internet does not even say that the old address is unreachable.
         self.internet.script(&format!("ip neigh replace {old} lladdr 02:00:00:00:00:01 dev line{number}"))?;
         let uplink = uplink_script(self.address(), address(number, 1));
@@ -178,24 +195,29 @@ impl Line {
         Ok(self.address())
     }
 
-    /// Makes each round trip over this line so much longer; zero ends that. Between two homes, both lines count.
+    /// Adds `round_trip` to each round trip over this line; zero ends that. Between two homes, both lines count.
     pub fn delay(&self, round_trip: Duration) -> Result<(), LabError> {
         let mut delay = self.delay.lock();
-        // Its device and the route to that end with the process, and an empty table is skipped.
+        // The old device and its route end with the process, and an empty routing table is skipped.
         *delay = None;
         if round_trip.is_zero() {
             return Ok(());
         }
-        let (number, device) = (self.number, format!("delay{}", self.number));
+
+        let number = self.number;
+        let device = format!("delay{}", self.number);
         let mut command = self.internet.command("python3");
         command.args(["-c", DELAY_PROGRAM, &device, &round_trip.as_secs_f64().to_string()]);
         let started = command.stdin(Stdio::null()).spawn();
         *delay = Some(Delay(started.map_err(|source| LabError::Start { command: line(&command), source })?));
+
         let devices = format!("/proc/{}/net/dev", self.internet.pid());
         until(Duration::from_secs(30), "the device that delays packets", || {
             let list = std::fs::read_to_string(&devices).map_err(at("read", Path::new(&devices)))?;
             Ok(list.contains(&format!("{device}:")).then_some(()))
         })?;
+
+        // Packets for the line pass through the device first.
         let script = format!(
             "echo 1 >/proc/sys/net/ipv4/conf/{device}/accept_local\n\
              ip link set {device} txqueuelen 10000 up\n\
@@ -228,18 +250,18 @@ impl Drop for Delay {
     }
 }
 
-/// A new namespace inherits this computer's check of source addresses, which would drop delayed packets.
-const FORWARD: &str = "echo 1 >/proc/sys/net/ipv4/ip_forward\n\
+/// Turns forwarding on, and the inherited check of source addresses off, since that would drop delayed packets.
+const FORWARDING_SCRIPT: &str = "echo 1 >/proc/sys/net/ipv4/ip_forward\n\
                        for check in /proc/sys/net/ipv4/conf/*/rp_filter; do echo 0 >$check; done";
 
-/// A link to another machine, where it is `wan0`.
+/// Returns a script that creates a link to another machine, where it is called `wan0`.
 fn cable_script(name: &str, to: &Machine) -> String {
     format!("ip link add {name} type veth peer name wan0 netns {}\nip link set {name} up", to.pid())
 }
 
 fn uplink_script(outer: Ipv4Addr, next: Ipv4Addr) -> String {
     format!(
-        "{FORWARD}\nip addr add {outer}/24 dev wan0\nip link set wan0 up\nip route replace default via {next}"
+        "{FORWARDING_SCRIPT}\nip addr add {outer}/24 dev wan0\nip link set wan0 up\nip route replace default via {next}"
     )
 }
 

@@ -3,6 +3,25 @@
 //!
 //! A lab uses one control group, one folder and its own namespaces. So it can be removed completely: kill the group,
 //! delete the folder.
+//!
+//! [`Lab`] owns the machines and the switch, [`Radiator`] controls one machine, and [`home::Home`] runs `thermidor`
+//! commands as a person would. The module [`client`] has the clients that check what a home has kept.
+//!
+//! ```no_run
+//! use std::path::Path;
+//! use thermidor_lab::home::Home;
+//! use thermidor_lab::{Lab, Options};
+//!
+//! # fn main() -> anyhow::Result<()> {
+//! let options = Options::beside(Path::new("/usr/bin/thermidor"));
+//! let home = Home::new(Lab::new("example", &["salon", "bureau", "cave"], options)?, "salon");
+//! home.form()?;
+//!
+//! home.lab.radiator("cave")?.power_off()?;
+//! home.wait(60, "a quorum", |status| status.quorum)?;
+//! # Ok(())
+//! # }
+//! ```
 
 #![forbid(unsafe_code)]
 
@@ -51,7 +70,8 @@ use thermidor_cli::lab::PROGRAM;
 pub const FLOATING: Port = 50;
 pub const CLIENT: Port = 100;
 /// The first radiator's port.
-const FIRST: Port = 11;
+const FIRST_RADIATOR_PORT: Port = 11;
+
 /// The most radiators in a lab.
 const RADIATORS_MAX: usize = 30;
 
@@ -61,12 +81,12 @@ pub struct Options {
     pub binary: PathBuf,
     /// The folder for labs and their images.
     pub base: PathBuf,
-    /// Images that the radiators start with; `None`: their engines start empty.
+    /// The images that the radiators start with. If this is `None`, their engines start empty.
     pub seed: Option<Seed>,
     /// Whether radiators have an engine.
     pub engine: bool,
-    /// Size of a separate disk for each radiator's data, MiB. It can become full, and loses unwritten data in a power
-    /// cut. `None`: a folder on this computer.
+    /// The size of a separate disk for each radiator's data. The disk can become full, and loses unwritten data in a
+    /// power cut. If this is `None`, the data is in a folder on this computer.
     pub disk_mib: Option<u64>,
     /// Whether each radiator has its own wall clock, which [`Radiator::set_clock`] sets.
     pub own_clocks: bool,
@@ -106,24 +126,24 @@ impl Options {
     }
 
     /// Uses a seed with these images, and builds it first if necessary.
-    pub fn with_images(mut self, images: &[images::Image], say: &dyn Fn(&str)) -> Result<Self, LabError> {
-        self.seed = Some(images::seed(&self.base, images, &self.reaper(), say)?);
+    pub fn with_images(mut self, images: &[images::Image], report: &dyn Fn(&str)) -> Result<Self, LabError> {
+        self.seed = Some(images::seed(&self.base, images, &self.reaper(), report)?);
         Ok(self)
     }
 
     /// Uses a seed with the stand-ins for the images of `examples/apps/`.
-    pub fn with_stand_ins(self, say: &dyn Fn(&str)) -> Result<Self, LabError> {
-        self.with_images_apart("stand-ins", &stand_ins::stand_ins(), say)
+    pub fn with_stand_ins(self, report: &dyn Fn(&str)) -> Result<Self, LabError> {
+        self.with_images_apart("stand-ins", &stand_ins::stand_ins(), report)
     }
 
-    /// For large images that few labs need: they are kept in a folder of their own.
+    /// Uses a seed that is kept in a folder of its own, for large images that few labs need.
     pub fn with_images_apart(
         mut self,
         folder: &str,
         images: &[images::Image],
-        say: &dyn Fn(&str),
+        report: &dyn Fn(&str),
     ) -> Result<Self, LabError> {
-        self.seed = Some(images::seed_apart(&self.base, folder, images, &self.reaper(), say)?);
+        self.seed = Some(images::seed_apart(&self.base, folder, images, &self.reaper(), report)?);
         Ok(self)
     }
 }
@@ -149,18 +169,21 @@ impl Drop for Lab {
         if let Err(error) = self.hold_if_asked() {
             eprintln!("can't keep the lab running: {error}");
         }
+
         let checked = self.ensure_no_panic();
         let has_failed = checked.is_err() || std::thread::panicking();
+
         // Only the runner learns that a test has returned an error, so it asks for the logs of every lab.
-        let asked = std::env::var_os("THERMIDOR_LAB_LOGS").map(PathBuf::from);
-        let Some(outer) = asked.or_else(|| has_failed.then(|| self.options.base.join("failed"))) else {
+        let requested = std::env::var_os("THERMIDOR_LAB_LOGS").map(PathBuf::from);
+        let Some(parent) = requested.or_else(|| has_failed.then(|| self.options.base.join("failed"))) else {
             return;
         };
-        match self.keep_logs(&outer) {
+        match self.keep_logs(&parent) {
             Ok(folder) if has_failed => eprintln!("the logs of the radiators are in {}", folder.display()),
             Ok(_) => {}
             Err(error) => eprintln!("can't keep the logs of the radiators: {error}"),
         }
+
         assert!(checked.is_ok() || std::thread::panicking(), "a process of the product has panicked");
     }
 }
@@ -180,8 +203,8 @@ impl Lab {
     }
 
     /// Copies the logs of all units to a folder that outlasts the lab.
-    fn keep_logs(&self, outer: &Path) -> Result<PathBuf, LabError> {
-        let kept = outer.join(&self.name);
+    fn keep_logs(&self, parent: &Path) -> Result<PathBuf, LabError> {
+        let kept = parent.join(&self.name);
         std::fs::create_dir_all(&kept).map_err(command::at("make", &kept))?;
         for radiator in &self.radiators {
             let from = radiator.dir().join("logs");
@@ -197,6 +220,7 @@ impl Lab {
         let registration = Registration::new(name, &dir, &options.reaper())?;
         let dir = std::fs::canonicalize(&dir).map_err(command::at("find", &dir))?;
         let clock = options.own_clocks.then(|| wall_clock::build(&dir)).transpose()?;
+
         let group = Cgroup::of_lab(name)?;
         let switch = Arc::new(Switch::start(group.child("switch"))?);
         let own = if options.routed { OwnNamespaces::NetworkAndMounts } else { OwnNamespaces::Network };
@@ -205,6 +229,7 @@ impl Lab {
             client.script(&gateway::client_script())?;
         }
         switch.plug(CLIENT, &client)?;
+
         let mut lab = Self {
             radiators: Vec::new(),
             client,
@@ -250,14 +275,16 @@ impl Lab {
         if self.radiators.iter().any(|r| r.name() == name) || self.radiators.len() == RADIATORS_MAX {
             return Err(refused("it exists already, or the lab has too many radiators"));
         }
-        let plan = RadiatorSettings {
+
+        let seed = if engine && newer_engine.is_none() { self.options.seed.clone() } else { None };
+        let settings = RadiatorSettings {
             lab: self.name.clone(),
             name: name.to_owned(),
-            port: FIRST + self.radiators.len() as Port,
+            port: FIRST_RADIATOR_PORT + self.radiators.len() as Port,
             dir: self.dir.join(name),
             group: self.group.child(name),
             binary: self.options.binary.clone(),
-            seed: self.options.seed.clone().filter(|_| engine && newer_engine.is_none()),
+            seed,
             engine,
             newer_engine,
             disk_mib: self.options.disk_mib,
@@ -265,7 +292,7 @@ impl Lab {
             routed: self.options.routed,
             only_cgroup_2: self.options.only_cgroup_2,
         };
-        self.radiators.push(Radiator::new(plan, self.switch.clone())?);
+        self.radiators.push(Radiator::new(settings, self.switch.clone())?);
         Ok(&self.radiators[self.radiators.len() - 1])
     }
 
@@ -302,9 +329,9 @@ impl Lab {
         self.client.command(program)
     }
 
-    /// Calls `act` on a thread in the client's network.
-    pub fn as_client<T: Send>(&self, act: impl FnOnce() -> T + Send) -> Result<T, LabError> {
-        self.client.on_network(act)
+    /// Calls `action` on a thread in the client's network.
+    pub fn as_client<T: Send>(&self, action: impl FnOnce() -> T + Send) -> Result<T, LabError> {
+        self.client.on_network(action)
     }
 
     /// Cuts one direction: nothing that `from` sends reaches `to`. `client` is the client's machine.

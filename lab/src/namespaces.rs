@@ -15,7 +15,7 @@ use std::time::Duration;
 pub enum OwnNamespaces {
     Network,
     NetworkAndMounts,
-    /// Only mounts. It uses this computer's network, to fetch packages when building images.
+    /// The machine has only its own mounts. It uses this computer's network, to fetch packages when building images.
     Mounts,
 }
 
@@ -35,16 +35,16 @@ pub struct Machine {
     own: OwnNamespaces,
     /// The group of the whole machine; Docker creates a group for containers inside it.
     group: Cgroup,
-    /// The group of its own processes, since a group that contains other groups can't contain processes.
+    /// The group of the machine's own processes, since a group that contains other groups can't contain processes.
     system: Cgroup,
     holder: Child,
 }
 
 /// Joins the control group in the first argument, then executes the other arguments.
-const ENTER: &str = r#"echo $$ >"$1" || exit 125; shift; exec "$@""#;
+const ENTER_SCRIPT: &str = r#"echo $$ >"$1" || exit 125; shift; exec "$@""#;
 
 /// Unmounts this computer's own mounts in the machine's namespace, which would keep them busy otherwise.
-const FORGET: &str = r#"while read -r device point type rest; do
+const UNMOUNT_SCRIPT: &str = r#"while read -r device point type rest; do
   case "$point:$type:$device" in
     /:*) ;;
     *:fuse:*|*:fuse.*:*|*:nsfs:*|*:/dev/loop*|*:overlay:*) umount -l "$point" 2>/dev/null || : ;;
@@ -56,18 +56,20 @@ impl Machine {
     pub fn start(group: Cgroup, own: OwnNamespaces) -> Result<Self, LabError> {
         let system = group.child("system");
         system.make()?;
+
         let mut command = Command::new("sh");
-        command.args(["-c", ENTER, "lab"]).arg(system.procs_file()).arg("unshare").args(own.flags());
+        command.args(["-c", ENTER_SCRIPT, "lab"]).arg(system.procs_file()).arg("unshare").args(own.flags());
         if own != OwnNamespaces::Network {
             command.args(["--propagation", "private"]);
         }
         command.args(["sleep", "infinity"]).stdin(Stdio::null()).stdout(Stdio::null());
         std::os::unix::process::CommandExt::process_group(&mut command, 0);
         let holder = command.spawn().map_err(|source| LabError::Start { command: line(&command), source })?;
+
         let mut machine = Self { own, group, system, holder };
-        machine.wait_held()?;
+        machine.wait_for_namespaces()?;
         if own != OwnNamespaces::Network {
-            machine.script(FORGET)?;
+            machine.script(UNMOUNT_SCRIPT)?;
         }
         if own != OwnNamespaces::Mounts {
             machine.script("ip link set lo up")?;
@@ -76,7 +78,7 @@ impl Machine {
     }
 
     /// Waits until the sleeping process is in its new namespaces.
-    fn wait_held(&mut self) -> Result<(), LabError> {
+    fn wait_for_namespaces(&mut self) -> Result<(), LabError> {
         let comm = format!("/proc/{}/comm", self.holder.id());
         until(Duration::from_secs(10), "a machine's namespaces", || {
             if let Ok(Some(status)) = self.holder.try_wait() {
@@ -104,7 +106,7 @@ impl Machine {
     /// priority with other processes of this program.
     pub fn command(&self, program: &str) -> Command {
         let mut command = Command::new("setsid");
-        command.args(["sh", "-c", ENTER, "lab"]).arg(self.system.procs_file());
+        command.args(["sh", "-c", ENTER_SCRIPT, "lab"]).arg(self.system.procs_file());
         command.args(["nsenter", "--target", &self.holder.id().to_string()]);
         command.args(self.own.flags()).arg("--").arg(program);
         command
@@ -115,18 +117,19 @@ impl Machine {
         super::command::output(self.command("sh").args(["-ec", script]))
     }
 
-    /// Calls `act` on a thread in this machine's network.
-    pub fn on_network<T: Send>(&self, act: impl FnOnce() -> T + Send) -> Result<T, LabError> {
+    /// Calls `action` on a thread in this machine's network.
+    pub fn on_network<T: Send>(&self, action: impl FnOnce() -> T + Send) -> Result<T, LabError> {
         let path = format!("/proc/{}/ns/net", self.holder.id());
         let path = Path::new(&path);
         let namespace = File::open(path).map_err(at("open", path))?;
+
         std::thread::scope(|scope| {
-            let acting = scope.spawn(|| {
+            let thread = scope.spawn(|| {
                 move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))
                     .map_err(|e| at("enter", path)(e.into()))?;
-                Ok(act())
+                Ok(action())
             });
-            acting.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })
     }
 
@@ -141,7 +144,7 @@ impl Drop for Machine {
         if let Err(error) = self.group.kill() {
             tracing::warn!("can't kill all processes of a machine: {error}");
         }
-        // Needed only if killing the group failed.
+        // This is needed only if killing the group failed.
         self.holder.kill().ok();
         self.holder.wait().ok();
     }

@@ -33,7 +33,10 @@ fn first_panic(output: &[u8]) -> Option<String> {
 
 /// Reports a panic in the output of `program`.
 pub(crate) fn ensure_no_panic(program: &str, output: &[u8]) -> Result<(), LabError> {
-    first_panic(output).map_or(Ok(()), |panic| Err(broken(format!("{program} has panicked:\n{panic}"))))
+    match first_panic(output) {
+        Some(panic) => Err(broken(format!("{program} has panicked:\n{panic}"))),
+        None => Ok(()),
+    }
 }
 
 /// The logs of a radiator's units and of its containers, one of which may be a vault.
@@ -60,9 +63,10 @@ mod tests {
             r#"fn main() { eprintln!("started"); std::thread::spawn(|| panic!("no lease")).join().ok(); }"#;
         std::fs::write(&source, text).unwrap();
         assert!(Command::new("rustc").arg(&source).arg("-o").arg(&program).status().unwrap().success());
-        let said = Command::new(&program).output().unwrap();
-        assert!(said.status.success(), "the panic of a thread does not end a program");
-        let panic = first_panic(&said.stderr).unwrap();
+
+        let output = Command::new(&program).output().unwrap();
+        assert!(output.status.success(), "the panic of a thread does not end a program");
+        let panic = first_panic(&output.stderr).unwrap();
         assert!(panic.contains("no lease") && !panic.contains("started"), "{panic}");
         assert_eq!(first_panic(b"INFO started\n\xff"), None);
     }

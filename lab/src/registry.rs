@@ -16,13 +16,13 @@ use thermidor_volume::{fuse_export, loop_device};
 /// The folder with one file for each lab. On a lab's machines it contains their own folders.
 pub const REGISTRY: &str = "/run/thermidor-lab";
 /// A file that marks folders which may be removed.
-const MARK: &str = ".thermidor-lab";
+const MARKER_FILE: &str = ".thermidor-lab";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Entry {
     /// The process that owns the lab.
     pid: u32,
-    /// When that process started, clock ticks since boot, since process ids are reused.
+    /// When that process started, in clock ticks since boot. Process ids alone are reused.
     started: u64,
     dir: PathBuf,
 }
@@ -34,7 +34,7 @@ pub struct Registration {
     reaper: Option<Child>,
 }
 
-/// When a process started, in ticks since the machine did.
+/// Returns when a process started, in clock ticks since boot.
 fn started(pid: u32) -> Option<u64> {
     Some(procfs::process::Process::new(pid.try_into().ok()?).ok()?.stat().ok()?.starttime)
 }
@@ -43,7 +43,7 @@ fn path_of(name: &str) -> PathBuf {
     Path::new(REGISTRY).join(format!("{name}.json"))
 }
 
-fn read(name: &str) -> Option<Entry> {
+fn read_entry(name: &str) -> Option<Entry> {
     serde_json::from_slice(&fs::read(path_of(name)).ok()?).ok()
 }
 
@@ -58,7 +58,7 @@ pub(crate) fn lock() -> Result<File, LabError> {
     Ok(file)
 }
 
-fn is_name(name: &str) -> bool {
+fn is_valid_name(name: &str) -> bool {
     thermidor_model::RadiatorName::new(name).is_ok()
 }
 
@@ -67,27 +67,31 @@ impl Registration {
     /// the lab's name, which is added as the last argument.
     pub fn new(name: &str, dir: &Path, reaper: &[String]) -> Result<Self, LabError> {
         let refused = |why: &str| LabError::Refused { name: name.to_owned(), why: why.to_owned() };
-        if !is_name(name) {
+        if !is_valid_name(name) {
             return Err(refused("its name may contain only a-z, 0-9 and `-`"));
         }
+
         sweep()?;
         let guard = lock()?;
-        if read(name).is_some() {
+        if read_entry(name).is_some() {
             return Err(refused("a lab of that name is running"));
         }
         if dir.exists() && fs::read_dir(dir).is_ok_and(|mut d| d.next().is_some()) {
             return Err(refused(&format!("{} exists already and does not belong to a lab", dir.display())));
         }
+
         fs::create_dir_all(dir).map_err(at("make", dir))?;
         let dir = fs::canonicalize(dir).map_err(at("find", dir))?;
-        let mark = dir.join(MARK);
+        let mark = dir.join(MARKER_FILE);
         fs::write(&mark, name).map_err(at("write", &mark))?;
+
         let pid = std::process::id();
         let entry = Entry { pid, started: started(pid).unwrap_or_default(), dir };
         let path = path_of(name);
         let text = serde_json::to_vec(&entry).map_err(|e| at("write", &path)(e.into()))?;
         fs::write(&path, text).map_err(at("write", &path))?;
         drop(guard);
+
         let mut registration = Self { name: name.to_owned(), reaper: None };
         registration.reaper = Some(start_reaper(name, reaper)?);
         Ok(registration)
@@ -120,6 +124,7 @@ fn start_reaper(name: &str, argv: &[String]) -> Result<Child, LabError> {
     if let Some(program) = argv.first() {
         fs::metadata(program).map_err(|source| LabError::Start { command: line(&command), source })?;
     }
+
     let mut child = command.spawn().map_err(|source| LabError::Start { command: line(&command), source })?;
     let mut ready = String::new();
     if let Some(stdout) = child.stdout.take() {
@@ -128,6 +133,7 @@ fn start_reaper(name: &str, argv: &[String]) -> Result<Child, LabError> {
     if ready.trim() == "ready" {
         return Ok(child);
     }
+
     let status = child.wait().map_err(|source| LabError::Start { command: line(&command), source })?;
     Err(LabError::Failed { command: line(&command), status, said: "the reaper did not print `ready`".into() })
 }
@@ -138,10 +144,11 @@ pub fn reap(name: &str) -> Result<(), LabError> {
     println!("ready");
     // Nothing is ever written, so this returns when the input closes.
     std::io::copy(&mut std::io::stdin(), &mut std::io::sink()).ok();
+
     // The pipe closes shortly before the process ends. If the process does not end, the lab stays.
     for _ in 0..200 {
         // Once the lab is gone, its name may be that of a new one.
-        let Some(entry) = read(name) else { break };
+        let Some(entry) = read_entry(name) else { break };
         if started(entry.pid) != Some(entry.started) {
             return sweep_one(name);
         }
@@ -159,7 +166,7 @@ pub fn sweep() -> Result<Vec<String>, LabError> {
         else {
             continue;
         };
-        if read(name).is_some_and(|e| started(e.pid) != Some(e.started)) {
+        if read_entry(name).is_some_and(|e| started(e.pid) != Some(e.started)) {
             sweep_one(name)?;
             swept.push(name.to_owned());
         }
@@ -170,7 +177,8 @@ pub fn sweep() -> Result<Vec<String>, LabError> {
 /// Removes everything that belongs to one lab, even if it is running. Not an error if the lab does not exist.
 pub fn sweep_one(name: &str) -> Result<(), LabError> {
     let _guard = lock()?;
-    let Some(entry) = read(name) else { return Ok(()) };
+    let Some(entry) = read_entry(name) else { return Ok(()) };
+
     let own = Cgroup::of_lab(name)?;
     own.kill()?;
     let inside = Path::new(REGISTRY).join(name);
@@ -178,21 +186,23 @@ pub fn sweep_one(name: &str) -> Result<(), LabError> {
     // A process that was just being started may have joined the group after the kill.
     own.remove().or_else(|_| own.kill().and_then(|()| own.remove()))?;
     detach_orphans()?;
-    // In a version 1 hierarchy the radiators' processes have theirs where this one was started.
+    // In a version 1 hierarchy, the groups of the radiators' processes are where this process was started.
     memory_cgroup::remove_empty_groups().map_err(at("sweep", Path::new("/sys/fs/cgroup")))?;
+
     unmount_below(&entry.dir)?;
-    if entry.dir.join(MARK).exists() {
+    if entry.dir.join(MARKER_FILE).exists() {
         unprotect_mountpoints(&entry.dir)?;
         remove_folder(&entry.dir)?;
     }
     if inside.exists() {
         remove_folder(&inside)?;
     }
+
     let path = path_of(name);
     fs::remove_file(&path).map_err(at("remove", &path))
 }
 
-/// A lab that is still running opens the logs of its units again, for as long as their folder exists.
+/// Removes a folder, with retries: a running lab opens the logs of its units again while their folder exists.
 fn remove_folder(dir: &Path) -> Result<(), LabError> {
     let what = format!("{} to stay empty", dir.display());
     until(Duration::from_secs(60), &what, || match fs::remove_dir_all(dir) {
@@ -207,8 +217,8 @@ fn unprotect_mountpoints(lab: &Path) -> Result<(), LabError> {
     // A data folder may have been renamed, e.g. to `data.away`.
     for data in inside(lab).flat_map(|radiator| inside(&radiator)) {
         for dir in inside(&data.join("volumes")) {
-            let places = loop_device::VolumePaths { dir };
-            places.unprotect().map_err(|e| at("free", &places.dir)(std::io::Error::other(e)))?;
+            let paths = loop_device::VolumePaths { dir };
+            paths.unprotect().map_err(|e| at("free", &paths.dir)(std::io::Error::other(e)))?;
         }
     }
     Ok(())
@@ -217,17 +227,17 @@ fn unprotect_mountpoints(lab: &Path) -> Result<(), LabError> {
 /// Detaches loop devices whose files are in these folders, given as paths on the machines or on this computer.
 fn detach_loops(dirs: &[&Path]) -> Result<(), LabError> {
     until(Duration::from_secs(10), "loop devices to detach", || {
-        let mut left = false;
+        let mut any_attached = false;
         for block in fs::read_dir("/sys/block").into_iter().flatten().flatten() {
             let Ok(backing) = fs::read_to_string(block.path().join("loop/backing_file")) else { continue };
             if dirs.iter().any(|dir| Path::new(backing.trim()).starts_with(dir)) {
-                left = true;
+                any_attached = true;
                 let device = Path::new("/dev").join(block.file_name());
                 // An error may mean that the device is gone already. If it is not, the next round tries again.
                 output(Command::new("losetup").arg("-d").arg(device)).ok();
             }
         }
-        Ok((!left).then_some(()))
+        Ok((!any_attached).then_some(()))
     })
 }
 
@@ -241,7 +251,7 @@ pub fn orphaned_loops() -> Result<Vec<PathBuf>, LabError> {
     loops_of(&export).map_err(at("list", Path::new("/sys/block")))
 }
 
-/// Detaches them. If a process still uses one, the kernel detaches it when that process ends.
+/// Detaches the orphaned loop devices. If a process still uses one, the kernel detaches it when that process ends.
 fn detach_orphans() -> Result<(), LabError> {
     for device in orphaned_loops()? {
         // An error means that it is gone already.
@@ -272,7 +282,7 @@ mod tests {
 
     #[test]
     fn sweeping_a_lab_that_never_was_changes_nothing() {
-        assert!(read("never-was").is_none());
+        assert!(read_entry("never-was").is_none());
         sweep_one("never-was").unwrap();
         assert!(!path_of("never-was").exists());
     }
@@ -285,6 +295,7 @@ mod tests {
         for number in 0..500 {
             fs::create_dir(dir.join(number.to_string())).unwrap();
         }
+
         let logs = dir.clone();
         let unit = std::thread::spawn(move || {
             for number in 0..200 {
@@ -294,6 +305,7 @@ mod tests {
                 std::thread::sleep(Duration::from_millis(1));
             }
         });
+
         remove_folder(&dir).unwrap();
         unit.join().unwrap();
         assert!(!dir.exists());

@@ -1,9 +1,9 @@
-//! What stands in for the images that `examples/apps/` names: one image of Debian's packages under all their names.
+//! Stand-ins for the images that `examples/apps/` names: one image of Debian's packages under all their names.
 
 use crate::images::{BuildSource, Image};
 use thermidor_services::recipe::web::web_image;
 
-const PROGRAMS: &str = "thermidor/stand-ins:1";
+const PROGRAMS_IMAGE: &str = "thermidor/stand-ins:1";
 
 /// Each name with the lines of a Dockerfile that make the image behave like the real one.
 const NAMES: [(&str, &str); 9] = [
@@ -51,10 +51,10 @@ CMD ["mosquitto", "-c", "/mosquitto/config/mosquitto.conf"]"#,
 /// The image with the programs, then one for each name, and the web server.
 pub fn stand_ins() -> Vec<Image> {
     let dockerfile = include_str!("../images/stand-ins.dockerfile");
-    let programs = Image::with_program(PROGRAMS, dockerfile, include_str!("../images/stand-in.sh"));
+    let programs = Image::with_program(PROGRAMS_IMAGE, dockerfile, include_str!("../images/stand-in.sh"));
     let named = NAMES.map(|(name, lines)| Image {
         tag: name.to_owned(),
-        context: BuildSource::Dockerfile(format!("FROM {PROGRAMS}\n{lines}\n")),
+        context: BuildSource::Dockerfile(format!("FROM {PROGRAMS_IMAGE}\n{lines}\n")),
     });
     std::iter::once(programs).chain(named).chain(Image::of_recipe(web_image())).collect()
 }

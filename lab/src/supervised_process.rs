@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// Pause before a restart, like `RestartSec=`.
+/// The delay before a restart, like `RestartSec=`.
 const RESTART_DELAY: Duration = Duration::from_millis(200);
 /// How long a unit may take to end after SIGTERM before it gets SIGKILL.
-const STOP_BUDGET: Duration = Duration::from_secs(20);
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum WantedState {
@@ -45,25 +45,25 @@ impl ProcessState {
 #[derive(Debug)]
 pub struct Unit {
     shared: Arc<ProcessState>,
-    keeper: Option<JoinHandle<()>>,
+    supervisor: Option<JoinHandle<()>>,
 }
 
 /// Creates the command of the unit's process, for each start.
 pub type CommandFactory = Box<dyn Fn() -> Result<Command, LabError> + Send>;
 
 impl Unit {
-    pub fn start(name: &str, recipe: CommandFactory) -> Self {
+    pub fn start(name: &str, make_command: CommandFactory) -> Self {
         let condition = Condition { wanted: WantedState::Up, pid: None, starts: 0, failure: None };
         let shared = Arc::new(ProcessState {
             name: name.to_owned(),
             condition: Mutex::new(condition),
             changed: Condvar::new(),
         });
-        let keeper = std::thread::spawn({
+        let supervisor = std::thread::spawn({
             let shared = shared.clone();
-            move || keep(&shared, &recipe)
+            move || supervise(&shared, &make_command)
         });
-        Self { shared, keeper: Some(keeper) }
+        Self { shared, supervisor: Some(supervisor) }
     }
 
     /// Id of its process, if it is running.
@@ -71,7 +71,7 @@ impl Unit {
         self.shared.lock().pid.map(|pid| pid.as_raw_nonzero().get().unsigned_abs())
     }
 
-    /// How often it was started.
+    /// Returns how often the process was started.
     pub fn starts(&self) -> u64 {
         self.shared.lock().starts
     }
@@ -95,30 +95,31 @@ impl Unit {
 
     /// Kills the process (-9); it is not restarted until [`Unit::up`].
     pub fn down9(&self) {
-        self.want(WantedState::Down);
+        self.set_wanted(WantedState::Down);
         self.signal(Signal::KILL);
     }
 
     /// Ends the process with SIGTERM, after 20 s with SIGKILL; it is not restarted until [`Unit::up`].
     pub fn down(&self) -> Result<(), LabError> {
-        self.down_by(Signal::TERM, STOP_BUDGET)
+        self.down_by(Signal::TERM, STOP_TIMEOUT)
     }
 
-    /// The same with another signal and timeout.
+    /// Like [`Unit::down`], with another signal and timeout.
     pub fn down_by(&self, signal: Signal, timeout: Duration) -> Result<(), LabError> {
-        self.want(WantedState::Down);
+        self.set_wanted(WantedState::Down);
         self.signal(signal);
         let ended = || Ok(self.shared.lock().pid.is_none().then_some(()));
         if until(timeout, &self.shared.name, ended).is_ok() {
             return Ok(());
         }
+
         self.signal(Signal::KILL);
-        until(STOP_BUDGET, &format!("{} to end", self.shared.name), ended)
+        until(STOP_TIMEOUT, &format!("{} to end", self.shared.name), ended)
     }
 
     /// Starts the process again.
     pub fn up(&self) {
-        self.want(WantedState::Up);
+        self.set_wanted(WantedState::Up);
     }
 
     /// Whether the process should be running.
@@ -126,7 +127,7 @@ impl Unit {
         self.shared.lock().wanted == WantedState::Up
     }
 
-    fn want(&self, wanted: WantedState) {
+    fn set_wanted(&self, wanted: WantedState) {
         let mut condition = self.shared.lock();
         if condition.wanted != WantedState::Gone {
             condition.wanted = wanted;
@@ -138,16 +139,16 @@ impl Unit {
 
 impl Drop for Unit {
     fn drop(&mut self) {
-        self.want(WantedState::Gone);
+        self.set_wanted(WantedState::Gone);
         self.signal(Signal::KILL);
-        if let Some(keeper) = self.keeper.take() {
+        if let Some(supervisor) = self.supervisor.take() {
             // An error means that the thread panicked; then there is nothing to end.
-            keeper.join().ok();
+            supervisor.join().ok();
         }
     }
 }
 
-fn keep(shared: &ProcessState, recipe: &CommandFactory) {
+fn supervise(shared: &ProcessState, make_command: &CommandFactory) {
     let mut condition = shared.lock();
     loop {
         match condition.wanted {
@@ -158,27 +159,32 @@ fn keep(shared: &ProcessState, recipe: &CommandFactory) {
             }
             WantedState::Up => {}
         }
+
         condition.starts += 1;
-        // Started under the lock, so that a caller that stops the unit knows the process id.
+        // The process starts under the lock, so that a caller that stops the unit knows its id.
         let spawned =
-            recipe().map_err(|e| e.to_string()).and_then(|mut c| c.spawn().map_err(|e| e.to_string()));
+            make_command().map_err(|e| e.to_string()).and_then(|mut c| c.spawn().map_err(|e| e.to_string()));
         match spawned {
-            Err(why) => condition.failure = Some(why),
+            Err(reason) => condition.failure = Some(reason),
             Ok(mut child) => {
                 condition.failure = None;
                 let pid = Pid::from_child(&child);
                 condition.pid = Some(pid);
                 drop(condition);
+
+                // `NOWAIT` leaves the process unreaped, so its id stays valid until the lock is held again.
                 let ended = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
                 while matches!(rustix::process::waitid(WaitId::Pid(pid), ended), Err(rustix::io::Errno::INTR))
                 {
                 }
+
                 condition = shared.lock();
                 // The process has ended; this reaps it.
                 child.wait().ok();
                 condition.pid = None;
             }
         }
+
         if condition.wanted == WantedState::Up {
             shared.changed.wait_for(&mut condition, RESTART_DELAY);
         }
@@ -200,7 +206,7 @@ mod tests {
         )
     }
 
-    fn soon<T>(what: &str, done: impl FnMut() -> Option<T>) -> T {
+    fn wait_for<T>(what: &str, done: impl FnMut() -> Option<T>) -> T {
         let mut done = done;
         until(Duration::from_secs(20), what, || Ok(done())).unwrap()
     }
@@ -208,22 +214,24 @@ mod tests {
     #[test]
     fn a_killed_unit_comes_back_and_a_downed_one_stays_down() {
         let unit = sleeper();
-        let first = soon("a start", || unit.pid());
+        let first = wait_for("a start", || unit.pid());
         assert!(unit.kill9());
-        let second = soon("a second start", || unit.pid().filter(|pid| *pid != first));
+        let second = wait_for("a second start", || unit.pid().filter(|pid| *pid != first));
+
         unit.down().unwrap();
         assert_eq!(unit.pid(), None);
         let starts = unit.starts();
         std::thread::sleep(RESTART_DELAY * 2);
         assert_eq!((unit.pid(), unit.starts()), (None, starts));
+
         unit.up();
-        assert_ne!(soon("a third start", || unit.pid()), second);
+        assert_ne!(wait_for("a third start", || unit.pid()), second);
     }
 
     #[test]
     fn a_dropped_unit_takes_its_process_along() {
         let unit = sleeper();
-        let pid = soon("a start", || unit.pid());
+        let pid = wait_for("a start", || unit.pid());
         drop(unit);
         assert!(!std::path::Path::new(&format!("/proc/{pid}")).exists());
     }
@@ -231,8 +239,8 @@ mod tests {
     #[test]
     fn a_unit_that_cannot_start_says_why_and_goes_on_trying() {
         let unit = Unit::start("nothing", Box::new(|| Ok(Command::new("no-such-program-here"))));
-        let why = soon("a failure", || unit.failure());
-        assert!(why.contains("No such file"), "{why}");
-        soon("another try", || (unit.starts() > 1).then_some(()));
+        let reason = wait_for("a failure", || unit.failure());
+        assert!(reason.contains("No such file"), "{reason}");
+        wait_for("another try", || (unit.starts() > 1).then_some(()));
     }
 }

@@ -18,7 +18,7 @@ pub const PREFIX: u8 = 24;
 /// A port of the switch: the last byte of the connected machine's address.
 pub type Port = u8;
 
-/// A radiator's other address is that of a port so far above its own, where no machine is.
+/// A radiator's other address is that of the port this far above its own, where no machine is.
 pub const OTHER_PORT: Port = 50;
 
 /// The address of the machine at a port.
@@ -32,7 +32,7 @@ struct Rules {
     /// Cut directions: from, to.
     cuts: BTreeSet<(Port, Port)>,
     /// Ports that are cut off from all others.
-    apart: BTreeSet<Port>,
+    isolated: BTreeSet<Port>,
     /// Percentage of the frames from a port that are dropped.
     lossy: BTreeMap<Port, u8>,
 }
@@ -47,7 +47,8 @@ impl Rules {
             "chain forward {".to_owned(),
             "type filter hook forward priority 0; policy accept;".to_owned(),
         ];
-        for port in &self.apart {
+
+        for port in &self.isolated {
             lines.push(format!("iifname \"p{port}\" drop"));
             lines.push(format!("oifname \"p{port}\" drop"));
         }
@@ -60,6 +61,7 @@ impl Rules {
                 if *percent < 100 { format!("numgen random mod 100 < {percent} ") } else { String::new() };
             lines.push(format!("iifname \"p{port}\" {chance}drop"));
         }
+
         lines.extend(["}".to_owned(), "}".to_owned()]);
         lines.join("\n") + "\n"
     }
@@ -119,7 +121,7 @@ impl Switch {
     /// Cuts a port off from all others, in both directions; the link stays up.
     pub fn cut_all(&self, port: Port) -> Result<(), LabError> {
         self.change(|rules| {
-            rules.apart.insert(port);
+            rules.isolated.insert(port);
         })
     }
 
@@ -147,20 +149,22 @@ impl Switch {
     fn enforce(&self, rules: &Rules) -> Result<(), LabError> {
         let guard = self.hub.lock();
         let hub = guard.as_ref().ok_or_else(|| LabError::NoPower("the switch".into()))?;
+
         let mut command = hub.command("nft");
         command.args(["-f", "-"]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
         let command_line = super::command::line(&command);
-        let start = |source| LabError::Start { command: command_line.clone(), source };
-        let mut child = command.spawn().map_err(start)?;
+        let start_error = |source| LabError::Start { command: command_line.clone(), source };
+        let mut child = command.spawn().map_err(start_error)?;
         if let Some(mut stdin) = child.stdin.take() {
-            stdin.write_all(rules.script().as_bytes()).map_err(start)?;
+            stdin.write_all(rules.script().as_bytes()).map_err(start_error)?;
         }
-        let said = child.wait_with_output().map_err(start)?;
-        if said.status.success() {
+
+        let output = child.wait_with_output().map_err(start_error)?;
+        if output.status.success() {
             return Ok(());
         }
-        let text = String::from_utf8_lossy(&said.stderr).trim().to_owned();
-        Err(LabError::Failed { command: command_line, status: said.status, said: text })
+        let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+        Err(LabError::Failed { command: command_line, status: output.status, said: stderr })
     }
 
     fn on_hub(&self, script: &str) -> Result<(), LabError> {
@@ -170,7 +174,10 @@ impl Switch {
     }
 
     pub fn end(&self) -> Result<(), LabError> {
-        self.hub.lock().take().map_or(Ok(()), Machine::end)
+        match self.hub.lock().take() {
+            Some(hub) => hub.end(),
+            None => Ok(()),
+        }
     }
 }
 
@@ -184,10 +191,12 @@ mod tests {
         let nothing = rules.script();
         assert!(nothing.starts_with("table bridge lab\ndelete table bridge lab\n"));
         assert!(!nothing.contains("drop"));
+
         rules.cuts.insert((11, 12));
-        rules.apart.insert(13);
+        rules.isolated.insert(13);
         rules.lossy.insert(12, 10);
         rules.lossy.insert(14, 100);
+
         let script = rules.script();
         let lines: Vec<&str> = script.lines().filter(|l| l.ends_with("drop")).collect();
         assert_eq!(

@@ -9,7 +9,7 @@ use std::process::Command;
 
 const SOURCE: &str = include_str!("wall_clock.c");
 /// The file on a radiator that the library reads.
-const FILE: &str = "/run/clock";
+const OFFSET_FILE: &str = "/run/clock";
 
 /// Builds the library in a lab's folder.
 pub(super) fn build(dir: &Path) -> Result<PathBuf, LabError> {
@@ -28,10 +28,10 @@ impl Lab {
 }
 
 impl Radiator {
-    /// Sets its wall clock so far ahead of this computer's, in a lab whose radiators have
+    /// Sets the radiator's wall clock `ahead_s` ahead of this computer's, in a lab whose radiators have
     /// [own clocks](crate::Options::own_clocks). A power cut sets it right again.
     pub fn set_clock(&self, ahead_s: i64) -> Result<(), LabError> {
-        let path = self.host_path(Path::new(FILE))?;
+        let path = self.host_path(Path::new(OFFSET_FILE))?;
         fs::write(&path, ahead_s.to_string()).map_err(at("write", &path))
     }
 }

@@ -15,7 +15,7 @@ pub struct DiskCounters {
 }
 
 impl DiskCounters {
-    /// Those of the device that has this file or folder.
+    /// Returns the counters of the device that has this file or folder.
     pub fn of(path: &Path) -> Result<Self> {
         let device = path.metadata().with_context(|| format!("find {}", path.display()))?.dev();
         let stat = format!("/sys/dev/block/{}:{}/stat", major(device), minor(device));

@@ -22,7 +22,7 @@ pub const IMAGE: &str = "127.0.0.1:5000/probe";
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 
 /// Packs this computer's `sleep` and `sh` with their libraries.
-const PACK: &str = "tar -ch --hard-dereference -f - /bin/sleep /bin/sh $( (ldd /bin/sleep; ldd /bin/sh) | grep -o '/[^ ]*' | sort -u)";
+const PACK_SCRIPT: &str = "tar -ch --hard-dereference -f - /bin/sleep /bin/sh $( (ldd /bin/sleep; ldd /bin/sh) | grep -o '/[^ ]*' | sort -u)";
 
 #[derive(Clone)]
 struct Blob {
@@ -31,10 +31,10 @@ struct Blob {
     bytes: Arc<[u8]>,
 }
 
-/// Clones share their contents.
+/// An image registry. Its clones share their contents.
 #[derive(Clone, Default)]
 pub struct ImageRegistry {
-    /// By digest or tag.
+    /// The blobs, by digest or tag.
     blobs: Arc<Mutex<BTreeMap<String, Blob>>>,
     /// By `USER:PASSWORD`: whether the account may download. While there is none, everybody may.
     accounts: Arc<Mutex<BTreeMap<String, bool>>>,
@@ -49,7 +49,7 @@ impl ImageRegistry {
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let registry = registry.clone();
-                std::thread::spawn(move || registry.answer(stream));
+                std::thread::spawn(move || registry.respond(stream));
             }
         });
         Ok(())
@@ -63,6 +63,7 @@ impl ImageRegistry {
             kill -HUP "$(cat /run/docker.pid)""#
         );
         radiator.run("sh", &["-c", &script])?;
+
         until(Duration::from_secs(30), "the engine to know its mirror", || {
             let mirrors = radiator.run("docker", &["info", "-f", "{{.RegistryConfig.Mirrors}}"])?;
             Ok(mirrors.contains(ADDRESS).then_some(()))
@@ -75,9 +76,9 @@ impl ImageRegistry {
         self.publish_as("latest", edition)
     }
 
-    /// The same with another tag.
+    /// Like [`Self::publish`], with another tag.
     pub fn publish_as(&self, tag: &str, edition: &str) -> Result<()> {
-        let tar = stdout(Command::new("sh").args(["-c", PACK]))?;
+        let tar = stdout(Command::new("sh").args(["-c", PACK_SCRIPT]))?;
         let settings = json!({
             "Cmd": ["/bin/sleep", "infinity"],
             "Env": [format!("EDITION={edition}")],
@@ -94,6 +95,7 @@ impl ImageRegistry {
         }
         let digests: Vec<&str> = layers.iter().map(|layer| layer.digest.as_str()).collect();
         let descriptors: Vec<Value> = layers.iter().map(descriptor).collect();
+
         let history = vec![json!({ "created_by": "the lab" }); layers.len()];
         let config = json!({
             "architecture": if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" },
@@ -103,6 +105,7 @@ impl ImageRegistry {
             "rootfs": { "type": "layers", "diff_ids": digests },
         });
         let config = self.store("application/vnd.oci.image.config.v1+json", config.to_string().as_bytes())?;
+
         let manifest = json!({
             "schemaVersion": 2,
             "mediaType": MANIFEST,
@@ -114,17 +117,17 @@ impl ImageRegistry {
         Ok(())
     }
 
-    /// From now on it has no image at all.
+    /// Removes all images.
     pub fn withdraw(&self) {
         self.blobs.lock().clear();
     }
 
-    /// Adds or changes an account. From now on it wants a login.
+    /// Adds or changes an account. From now on the registry requires a login.
     pub fn set_account(&self, user: &str, password: &str, may_download: bool) {
         self.accounts.lock().insert(format!("{user}:{password}"), may_download);
     }
 
-    /// How many requests it has refused as too many.
+    /// Returns how many requests the registry has refused as too many.
     pub fn requests_over_limit(&self) -> usize {
         self.over_limit.load(Ordering::Relaxed)
     }
@@ -133,6 +136,7 @@ impl ImageRegistry {
     fn refusal(&self, request: &str) -> Option<&'static str> {
         let encoded = request.lines().find_map(|line| line.strip_prefix("Authorization: Basic "));
         let login = encoded.and_then(|text| serde_json::from_value::<SharedBytes>(json!(text)).ok());
+
         let accounts = self.accounts.lock();
         match login.and_then(|login| accounts.get(std::str::from_utf8(&login).ok()?).copied()) {
             Some(true) => None,
@@ -150,24 +154,28 @@ impl ImageRegistry {
         std::fs::write(file.path(), bytes)?;
         let sum = String::from_utf8(stdout(Command::new("sha256sum").arg(file.path()))?)?;
         let digest = format!("sha256:{}", sum.get(..64).context("sha256sum printed no sum")?);
+
         let blob = Blob { media_type, digest: digest.clone(), bytes: bytes.into() };
         self.blobs.lock().insert(digest, blob.clone());
         Ok(blob)
     }
 
-    fn answer(&self, mut stream: TcpStream) -> io::Result<()> {
-        // A request comes in one piece. An engine tries TLS first, and gives that up when it gets a plain answer.
+    fn respond(&self, mut stream: TcpStream) -> io::Result<()> {
+        // A request arrives in one read. An engine tries TLS first, and gives that up when it gets a plain response.
         let mut request = [0; 8192];
         let length = stream.read(&mut request)?;
         let request = String::from_utf8_lossy(&request[..length]);
         let path = request.split(' ').nth(1).unwrap_or_default();
-        let found = self.blobs.lock().get(path.rsplit('/').next().unwrap_or_default()).cloned();
+
+        let blob = self.blobs.lock().get(path.rsplit('/').next().unwrap_or_default()).cloned();
         let refusal = self.refusal(&request);
-        let Some(Blob { media_type, digest, bytes }) = found.filter(|_| refusal.is_none()) else {
+        let blob = if refusal.is_none() { blob } else { None };
+        let Some(Blob { media_type, digest, bytes }) = blob else {
             let status = refusal.unwrap_or(if path == "/v2/" { "200 OK" } else { "404 Not Found" });
             let head = format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n");
             return stream.write_all(head.as_bytes());
         };
+
         let head = format!(
             "HTTP/1.1 200 OK\r\nContent-Type: {media_type}\r\nDocker-Content-Digest: {digest}\r\n\
              Content-Length: {}\r\nConnection: close\r\n\r\n",
@@ -184,7 +192,7 @@ fn descriptor(blob: &Blob) -> Value {
 
 /// What a command that must succeed has printed.
 pub fn stdout(command: &mut Command) -> Result<Vec<u8>> {
-    let done = command.output()?;
-    ensure!(done.status.success(), "{command:?}: {}", String::from_utf8_lossy(&done.stderr));
-    Ok(done.stdout)
+    let output = command.output()?;
+    ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(output.stdout)
 }

@@ -1,5 +1,17 @@
 //! The harness for tests with real radiators: finds the binaries that were built with the test, and creates a lab with
 //! a unique name for each test.
+//!
+//! [`homes`] has the homes that several tests begin with, [`mail_load`] runs mail under faults, and [`replicas`]
+//! checks volumes. The other modules are stand-ins and clients.
+//!
+//! ```no_run
+//! # fn main() -> anyhow::Result<()> {
+//! let lab = thermidor_tests::lab("example", &["salon", "bureau"], &[])?;
+//! lab.cut("salon", "bureau")?;
+//! lab.heal()?;
+//! # Ok(())
+//! # }
+//! ```
 
 #![forbid(unsafe_code)]
 
@@ -48,32 +60,35 @@ pub fn lab(test: &str, radiators: &[&str], images: &[Image]) -> Result<Lab> {
 
 /// Everything that a lab has left on this computer: control groups, folders, mounts, loop devices.
 pub fn traces(lab: &str, dir: &Path) -> Vec<String> {
-    let mut found = Vec::new();
+    let mut traces = Vec::new();
     for root in ["/sys/fs/cgroup", "/sys/fs/cgroup/unified", "/sys/fs/cgroup/memory"] {
         let path = Path::new(root).join("thermidor-lab").join(lab);
         if path.exists() {
-            found.push(path.display().to_string());
+            traces.push(path.display().to_string());
         }
     }
+
     for path in [dir.to_owned(), format!("/run/thermidor-lab/{lab}.json").into()] {
         if path.exists() {
-            found.push(path.display().to_string());
+            traces.push(path.display().to_string());
         }
     }
+
     let mounts = std::fs::read_to_string("/proc/mounts").unwrap_or_default();
-    found.extend(mounts.lines().filter(|l| l.contains(lab)).map(str::to_owned));
+    traces.extend(mounts.lines().filter(|l| l.contains(lab)).map(str::to_owned));
+
     let loops = registry::orphaned_loops().expect("the loop devices of this computer");
-    found.extend(loops.iter().map(|device| device.display().to_string()));
-    found
+    traces.extend(loops.iter().map(|device| device.display().to_string()));
+    traces
 }
 
 /// A setting from the environment, or its default.
 ///
 /// # Errors
 /// If the setting has an invalid value.
-pub fn setting<T: std::str::FromStr>(name: &str, otherwise: T) -> Result<T> {
+pub fn setting<T: std::str::FromStr>(name: &str, default: T) -> Result<T> {
     match std::env::var(name) {
-        Err(std::env::VarError::NotPresent) => Ok(otherwise),
+        Err(std::env::VarError::NotPresent) => Ok(default),
         Err(e) => Err(e).context(name.to_owned()),
         Ok(text) => match text.parse() {
             Ok(value) => Ok(value),

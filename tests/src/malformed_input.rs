@@ -12,12 +12,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use thermidor_lab::client::insecure_tls::accept_any_certificate;
 
-/// How long one write, or waiting for an answer, may take.
-const PATIENCE: Duration = Duration::from_millis(500);
-/// Longer than any accepted line or frame, bytes.
+/// How long one write, or waiting for a response, may take.
+const IO_TIMEOUT: Duration = Duration::from_millis(500);
+/// The size of a flood, which is longer than any accepted line or frame.
 const FLOOD_BYTES: usize = 96 << 20;
-/// How much of a flood is sent with one write, bytes.
-const PIECE_BYTES: usize = 256 << 10;
+/// How much of a flood is sent with one write.
+const CHUNK_BYTES: usize = 256 << 10;
 
 /// All kinds of invalid input, short ones first.
 fn nonsense() -> Vec<Vec<u8>> {
@@ -40,7 +40,7 @@ fn nonsense() -> Vec<Vec<u8>> {
 }
 
 /// Whether the server closed the connection or stopped reading, as it should.
-fn turned_away(error: &io::Error) -> bool {
+fn is_rejection(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         ErrorKind::BrokenPipe
@@ -54,21 +54,22 @@ fn turned_away(error: &io::Error) -> bool {
 }
 
 /// Sends bytes and waits briefly for any answer. The server may close the connection.
-fn say(stream: &mut (impl Read + Write), bytes: &[u8]) -> io::Result<()> {
-    let mut answer = [0; 4096];
-    let said = stream.write_all(bytes).and_then(|()| stream.flush()).and_then(|()| stream.read(&mut answer));
-    match said {
-        Err(e) if !turned_away(&e) => Err(e),
+fn send(stream: &mut (impl Read + Write), bytes: &[u8]) -> io::Result<()> {
+    let mut response = [0; 4096];
+    let result =
+        stream.write_all(bytes).and_then(|()| stream.flush()).and_then(|()| stream.read(&mut response));
+    match result {
+        Err(e) if !is_rejection(&e) => Err(e),
         _ => Ok(()),
     }
 }
 
 /// Sends far more than any server may accept.
 fn flood(stream: &mut (impl Read + Write)) -> io::Result<()> {
-    let piece = vec![b'x'; PIECE_BYTES];
-    for _ in 0..FLOOD_BYTES / PIECE_BYTES {
-        match stream.write_all(&piece) {
-            Err(e) if turned_away(&e) => return Ok(()),
+    let chunk = vec![b'x'; CHUNK_BYTES];
+    for _ in 0..FLOOD_BYTES / CHUNK_BYTES {
+        match stream.write_all(&chunk) {
+            Err(e) if is_rejection(&e) => return Ok(()),
             done => done?,
         }
     }
@@ -77,39 +78,40 @@ fn flood(stream: &mut (impl Read + Write)) -> io::Result<()> {
 
 fn dial(address: SocketAddr) -> io::Result<TcpStream> {
     let stream = TcpStream::connect_timeout(&address, Duration::from_secs(10))?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(IO_TIMEOUT))?;
+    stream.set_write_timeout(Some(IO_TIMEOUT))?;
     Ok(stream)
 }
 
 /// Sends every kind of invalid input to a TCP port, each over its own connection. The server must still accept
 /// connections.
 pub fn send_malformed(address: SocketAddr) -> Result<()> {
-    let at = || format!("nonsense to {address}");
+    let context = || format!("nonsense to {address}");
     for bytes in nonsense() {
-        say(&mut dial(address).with_context(at)?, &bytes).with_context(at)?;
+        send(&mut dial(address).with_context(context)?, &bytes).with_context(context)?;
     }
-    flood(&mut dial(address).with_context(at)?).with_context(at)?;
+    flood(&mut dial(address).with_context(context)?).with_context(context)?;
     for bytes in strange_frames() {
-        stranger(address, &bytes).with_context(at)?;
+        send_without_certificate(address, &bytes).with_context(context)?;
     }
-    dial(address).map(drop).with_context(at)
+    dial(address).map(drop).with_context(context)
 }
 
-/// The same for a Unix socket.
+/// Like [`send_malformed`], for a Unix socket.
 pub fn send_malformed_local(path: &Path) -> Result<()> {
-    let at = || format!("nonsense to {}", path.display());
+    let context = || format!("nonsense to {}", path.display());
     let dial = || -> io::Result<UnixStream> {
         let stream = UnixStream::connect(path)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.set_write_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(IO_TIMEOUT))?;
+        stream.set_write_timeout(Some(IO_TIMEOUT))?;
         Ok(stream)
     };
+
     for bytes in nonsense() {
-        say(&mut dial().with_context(at)?, &bytes).with_context(at)?;
+        send(&mut dial().with_context(context)?, &bytes).with_context(context)?;
     }
-    flood(&mut dial().with_context(at)?).with_context(at)?;
-    dial().map(drop).with_context(at)
+    flood(&mut dial().with_context(context)?).with_context(context)?;
+    dial().map(drop).with_context(context)
 }
 
 /// Opens connections that stay silent until they are dropped.
@@ -117,7 +119,7 @@ pub fn open_silent_connections(address: SocketAddr, count: usize) -> io::Result<
     (0..count).map(|_| dial(address)).collect()
 }
 
-/// The same for a Unix socket, with as many connections as fit into its queue.
+/// Like [`open_silent_connections`], for a Unix socket.
 pub fn open_silent_local_connections(path: &Path, count: usize) -> Result<Vec<UnixStream>> {
     let mut held = Vec::new();
     for _ in 0..count {
@@ -138,6 +140,7 @@ fn strange_frames() -> Vec<Vec<u8>> {
         frame.extend(body);
         [&(frame.len() as u32).to_be_bytes()[..], &frame].concat()
     };
+
     let mut endless = u32::MAX.to_be_bytes().to_vec();
     endless.resize(1 << 20, b'x');
     vec![
@@ -153,13 +156,13 @@ fn strange_frames() -> Vec<Vec<u8>> {
 }
 
 /// Sends these bytes over TLS, without a client certificate.
-fn stranger(address: SocketAddr, bytes: &[u8]) -> Result<()> {
+fn send_without_certificate(address: SocketAddr, bytes: &[u8]) -> Result<()> {
     let connection =
         ClientConnection::new(Arc::new(accept_any_certificate()?), ServerName::try_from("home")?)?;
     let mut stream = StreamOwned::new(connection, dial(address)?);
-    match say(&mut stream, bytes) {
+    match send(&mut stream, bytes) {
         // The server does not use TLS, or requires a certificate.
         Err(e) if e.kind() == ErrorKind::InvalidData => Ok(()),
-        said => Ok(said?),
+        result => Ok(result?),
     }
 }

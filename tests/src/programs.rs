@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 /// The path of that program. The first call fetches it.
 pub fn pinned_program(name: &str) -> Result<PathBuf> {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/program");
-    let found = Command::new(script).arg(name).stderr(Stdio::inherit()).output().context(script)?;
-    ensure!(found.status.success(), "there is no {name}");
-    Ok(String::from_utf8(found.stdout)?.trim_end().into())
+    let output = Command::new(script).arg(name).stderr(Stdio::inherit()).output().context(script)?;
+    ensure!(output.status.success(), "there is no {name}");
+    Ok(String::from_utf8(output.stdout)?.trim_end().into())
 }

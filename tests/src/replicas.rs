@@ -13,10 +13,10 @@ use thermidor_lab::promise::{broken, ensure_kept};
 use thermidor_volume::image::header::DATA_OFFSET;
 use thermidor_volume::loop_device::VolumePaths;
 
-/// Size of the compared blocks, bytes.
-const PIECE_BYTES: u64 = 1 << 20;
-/// How long replicas may take to become equal, s.
-const ALIKE_S: u64 = 60;
+/// The size of the compared chunks.
+const CHUNK_BYTES: u64 = 1 << 20;
+/// How long replicas may take to become equal.
+const EQUALITY_TIMEOUT_S: u64 = 60;
 
 /// The images of a volume on these radiators, as paths on this computer. Valid while the radiators have power.
 fn images(lab: &Lab, radiators: &[&str], volume: &str) -> Result<Vec<PathBuf>> {
@@ -34,7 +34,7 @@ pub fn check_equal(lab: &Lab, radiators: &[&str], volume: &str) -> Result<()> {
         let failed = |source| LabError::File { what: "compare", path: images[0].clone(), source };
         Ok(same_data(&images).map_err(failed)?.then_some(()))
     };
-    match until(Duration::from_secs(ALIKE_S), "all replicas to be alike", alike) {
+    match until(Duration::from_secs(EQUALITY_TIMEOUT_S), "all replicas to be alike", alike) {
         Err(LabError::Late { .. }) => Err(broken(format!("the replicas of {volume} stay unequal")).into()),
         compared => Ok(compared?),
     }
@@ -45,9 +45,9 @@ pub fn check_file_systems(lab: &Lab, radiators: &[&str], volume: &str) -> Result
     for image in images(lab, radiators, volume)? {
         let device = format!("{}?offset={DATA_OFFSET}", image.display());
         let checked = Command::new("e2fsck").arg("-fn").arg(&device).stdin(Stdio::null()).output()?;
-        let said = String::from_utf8_lossy(&checked.stdout);
+        let stdout = String::from_utf8_lossy(&checked.stdout);
         ensure_kept(checked.status.success(), || {
-            format!("e2fsck -fn {device} ({}): {said}", checked.status)
+            format!("e2fsck -fn {device} ({}): {stdout}", checked.status)
         })?;
     }
     Ok(())
@@ -59,17 +59,19 @@ fn same_data(images: &[PathBuf]) -> io::Result<bool> {
     for file in &mut files {
         file.seek(SeekFrom::Start(DATA_OFFSET))?;
     }
+
     loop {
-        let mut pieces = Vec::new();
+        let mut chunks = Vec::new();
         for file in &mut files {
-            let mut piece = Vec::with_capacity(PIECE_BYTES as usize);
-            file.take(PIECE_BYTES).read_to_end(&mut piece)?;
-            pieces.push(piece);
+            let mut chunk = Vec::with_capacity(CHUNK_BYTES as usize);
+            file.take(CHUNK_BYTES).read_to_end(&mut chunk)?;
+            chunks.push(chunk);
         }
-        if pieces.windows(2).any(|pair| pair[0] != pair[1]) {
+
+        if chunks.windows(2).any(|pair| pair[0] != pair[1]) {
             return Ok(false);
         }
-        if pieces[0].is_empty() {
+        if chunks[0].is_empty() {
             return Ok(true);
         }
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use thermidor_lab::Radiator;
 
 /// How often a thread checks whether it must stop.
-const PAUSE: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 #[derive(Debug, Default)]
 struct ProxyState {
@@ -39,17 +39,18 @@ impl EngineProxy {
         let listener =
             UnixListener::bind(&socket).with_context(|| format!("listen on {}", socket.display()))?;
         listener.set_nonblocking(true)?;
+
         let shared = Arc::<ProxyState>::default();
         let accepting = {
             let shared = shared.clone();
             let engine = engine.clone();
             thread::spawn(move || {
                 while !shared.closing.load(Ordering::SeqCst) {
-                    if let Ok((near, _)) = listener.accept() {
+                    if let Ok((daemon_side, _)) = listener.accept() {
                         // The daemon must cope with broken connections, so errors are ignored.
-                        let _ = lead(near, &engine, &shared);
+                        let _ = forward_connection(daemon_side, &engine, &shared);
                     } else {
-                        thread::sleep(PAUSE);
+                        thread::sleep(POLL_INTERVAL);
                     }
                 }
             })
@@ -80,17 +81,19 @@ impl Drop for EngineProxy {
 }
 
 /// Forwards one connection to the engine.
-fn lead(near: UnixStream, engine: &PathBuf, shared: &Arc<ProxyState>) -> io::Result<()> {
-    near.set_nonblocking(false)?;
-    let far = UnixStream::connect(engine)?;
+fn forward_connection(daemon_side: UnixStream, engine: &PathBuf, shared: &Arc<ProxyState>) -> io::Result<()> {
+    daemon_side.set_nonblocking(false)?;
+    let engine_side = UnixStream::connect(engine)?;
     let held = Arc::new(AtomicBool::new(false));
-    let mut from = near.try_clone()?;
-    let mut to = far.try_clone()?;
+
+    // Requests pass at once, and a start request holds back all later responses.
+    let mut from = daemon_side.try_clone()?;
+    let mut to = engine_side.try_clone()?;
     {
         let shared = shared.clone();
         let held = held.clone();
         thread::spawn(move || {
-            pass(&mut from, &mut to, |bytes| {
+            copy_stream(&mut from, &mut to, |bytes| {
                 let line = bytes.split(|b| *b == b'\r').next().unwrap_or_default();
                 let line = String::from_utf8_lossy(line);
                 if line.starts_with("POST ") && line.contains("/start") {
@@ -100,25 +103,26 @@ fn lead(near: UnixStream, engine: &PathBuf, shared: &Arc<ProxyState>) -> io::Res
             })
         });
     }
-    let mut from = far;
-    let mut to = near;
+
+    let mut from = engine_side;
+    let mut to = daemon_side;
     let shared = shared.clone();
     thread::spawn(move || {
-        pass(&mut from, &mut to, |_| {
+        copy_stream(&mut from, &mut to, |_| {
             while held.load(Ordering::SeqCst) && !shared.closing.load(Ordering::SeqCst) {
-                thread::sleep(PAUSE);
+                thread::sleep(POLL_INTERVAL);
             }
         })
     });
     Ok(())
 }
 
-/// Copies data until one side closes; `look` is called with each block before it is forwarded.
-fn pass(from: &mut UnixStream, to: &mut UnixStream, look: impl Fn(&[u8])) {
-    let mut piece = vec![0; 64 << 10];
-    while let Ok(count) = from.read(&mut piece) {
-        look(&piece[..count]);
-        if count == 0 || to.write_all(&piece[..count]).is_err() {
+/// Copies data until one side closes; `inspect` is called with each block before it is forwarded.
+fn copy_stream(from: &mut UnixStream, to: &mut UnixStream, inspect: impl Fn(&[u8])) {
+    let mut chunk = vec![0; 64 << 10];
+    while let Ok(count) = from.read(&mut chunk) {
+        inspect(&chunk[..count]);
+        if count == 0 || to.write_all(&chunk[..count]).is_err() {
             break;
         }
     }

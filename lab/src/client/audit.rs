@@ -6,26 +6,27 @@ use std::collections::BTreeMap;
 /// The result of the check.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Audit {
-    /// How many were acknowledged.
+    /// The number of acknowledged items.
     pub acknowledged: usize,
     /// Acknowledged items that are lost.
     pub missing: Vec<String>,
-    /// How many are there more than once. This is allowed, since an acknowledgement may be lost.
+    /// The number of items that are present more than once. This is allowed, since an acknowledgement may be lost.
     pub duplicates: usize,
-    /// How many are there, including duplicates.
+    /// The number of present items, including duplicates.
     pub present: usize,
 }
 
 /// Compares the acknowledged items with the present ones.
 pub fn audit(acknowledged: &[String], present: &[String]) -> Audit {
-    let mut times: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut occurrences: BTreeMap<&str, usize> = BTreeMap::new();
     for name in present {
-        *times.entry(name).or_default() += 1;
+        *occurrences.entry(name).or_default() += 1;
     }
+
     Audit {
         acknowledged: acknowledged.len(),
-        missing: acknowledged.iter().filter(|n| !times.contains_key(n.as_str())).cloned().collect(),
-        duplicates: times.values().filter(|n| **n > 1).count(),
+        missing: acknowledged.iter().filter(|n| !occurrences.contains_key(n.as_str())).cloned().collect(),
+        duplicates: occurrences.values().filter(|n| **n > 1).count(),
         present: present.len(),
     }
 }
@@ -37,8 +38,8 @@ mod tests {
     #[test]
     fn what_is_missing_is_named_and_duplicates_are_counted() {
         let names = |list: &[&str]| list.iter().map(|n| (*n).to_owned()).collect::<Vec<_>>();
-        let found = audit(&names(&["a", "b", "c"]), &names(&["a", "a", "c", "never-acknowledged"]));
-        assert_eq!(found.missing, ["b"]);
-        assert_eq!((found.acknowledged, found.present, found.duplicates), (3, 4, 1));
+        let result = audit(&names(&["a", "b", "c"]), &names(&["a", "a", "c", "never-acknowledged"]));
+        assert_eq!(result.missing, ["b"]);
+        assert_eq!((result.acknowledged, result.present, result.duplicates), (3, 4, 1));
     }
 }

@@ -10,7 +10,7 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 /// The most connections at once; further ones are skipped and counted.
-const UNDER_WAY_MAX: u64 = 600;
+const IN_FLIGHT_MAX: u64 = 600;
 /// How many failures are kept with their times.
 const FAILURES_MAX: usize = 5;
 
@@ -18,7 +18,7 @@ const FAILURES_MAX: usize = 5;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct FailedConnection {
     pub to: SocketAddr,
-    /// Unix ms.
+    /// When the attempt began, in Unix milliseconds.
     pub began_ms: i64,
     pub waited_ms: i64,
     pub why: String,
@@ -30,9 +30,9 @@ pub struct ConnectReport {
     pub tried: u64,
     pub greeted: u64,
     pub refused: u64,
-    /// Reset or closed before the greeting.
+    /// Connections that were reset or closed before the greeting.
     pub reset: u64,
-    /// Not connected or not greeted in time.
+    /// Attempts that were not connected or not greeted in time.
     pub timed_out: u64,
     /// Any other failure.
     pub other: u64,
@@ -41,26 +41,26 @@ pub struct ConnectReport {
     /// The first failures.
     #[serde(default)]
     pub failures: Vec<FailedConnection>,
-    /// Longest wait for a greeting, ms.
+    /// The longest wait for a greeting.
     pub longest_wait_ms: u64,
-    /// Longest time between two greetings, ms.
+    /// The longest time between two greetings.
     pub longest_gap_ms: u64,
-    /// When that time ended, Unix ms.
+    /// When the longest gap ended, in Unix milliseconds.
     #[serde(default)]
     pub longest_gap_end_ms: i64,
-    /// Not tried, because too many were open.
+    /// Attempts that were skipped because too many connections were open.
     pub skipped: u64,
 }
 
 impl ConnectReport {
-    /// How many were refused, or reset before the greeting.
+    /// Returns how many connections were refused, or reset before the greeting.
     pub fn refused_count(&self) -> u64 {
         self.refused + self.reset
     }
 
     fn count(&mut self, outcome: &Outcome) {
         self.tried += 1;
-        match &outcome.fared {
+        match &outcome.result {
             Ok(()) => {
                 self.greeted += 1;
                 self.longest_wait_ms = self.longest_wait_ms.max(outcome.waited.as_millis() as u64);
@@ -75,6 +75,7 @@ impl ConnectReport {
                     ErrorKind::TimedOut | ErrorKind::WouldBlock => self.timed_out += 1,
                     _ => self.other += 1,
                 }
+
                 self.first_failure.get_or_insert_with(|| text.clone());
                 if self.failures.len() < FAILURES_MAX {
                     self.failures.push(FailedConnection {
@@ -92,12 +93,12 @@ impl ConnectReport {
 struct Outcome {
     to: SocketAddr,
     began_ms: i64,
-    fared: Result<(), (ErrorKind, String)>,
+    result: Result<(), (ErrorKind, String)>,
     waited: Duration,
     at: Instant,
 }
 
-fn once(to: SocketAddr) -> Outcome {
+fn connect_once(to: SocketAddr) -> Outcome {
     let began = Instant::now();
     let began_ms = jiff::Timestamp::now().as_millisecond();
     let greeting = || {
@@ -106,61 +107,65 @@ fn once(to: SocketAddr) -> Outcome {
         stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
         Lines::new(stream).read_line().map(|_| ())
     };
-    let fared = greeting().map_err(|e: std::io::Error| (e.kind(), e.to_string()));
-    Outcome { to, began_ms, fared, waited: began.elapsed(), at: Instant::now() }
+    let result = greeting().map_err(|e: std::io::Error| (e.kind(), e.to_string()));
+    Outcome { to, began_ms, result, waited: began.elapsed(), at: Instant::now() }
 }
 
 /// Connects at this interval until `stop` is set, for at most `limit`, and then waits for the open connections.
-pub fn run(to: SocketAddr, every: Duration, limit: Duration, stop: &Stop) -> ConnectReport {
-    run_with_progress(to, every, limit, stop, |_| ())
+pub fn run(to: SocketAddr, interval: Duration, limit: Duration, stop: &Stop) -> ConnectReport {
+    run_with_progress(to, interval, limit, stop, |_| ())
 }
 
-/// The same; `progress` sees the report after each connection.
+/// Like [`run`], and calls `progress` with the report after each connection.
 pub fn run_with_progress(
     to: SocketAddr,
-    every: Duration,
+    interval: Duration,
     limit: Duration,
     stop: &Stop,
     progress: impl Fn(&ConnectReport),
 ) -> ConnectReport {
     let began = Instant::now();
-    let mut connected = ConnectReport::default();
+    let mut report = ConnectReport::default();
     let mut last_greeting: Option<Instant> = None;
-    let mut under_way = 0;
+    let mut in_flight = 0;
     let (sender, outcomes) = mpsc::channel();
-    let mut take = |connected: &mut ConnectReport, outcome: Outcome| {
-        connected.count(&outcome);
-        if outcome.fared.is_ok() {
+
+    let mut record = |report: &mut ConnectReport, outcome: Outcome| {
+        report.count(&outcome);
+        if outcome.result.is_ok() {
             let gap = last_greeting.map(|last| outcome.at.saturating_duration_since(last));
             let gap_ms = gap.unwrap_or_default().as_millis() as u64;
-            if gap_ms > connected.longest_gap_ms {
-                connected.longest_gap_ms = gap_ms;
-                connected.longest_gap_end_ms = outcome.began_ms + outcome.waited.as_millis() as i64;
+            if gap_ms > report.longest_gap_ms {
+                report.longest_gap_ms = gap_ms;
+                report.longest_gap_end_ms = outcome.began_ms + outcome.waited.as_millis() as i64;
             }
             last_greeting = Some(outcome.at);
         }
-        progress(connected);
+        progress(report);
     };
+
     while !stopped(stop) && began.elapsed() < limit {
-        if under_way < UNDER_WAY_MAX {
-            under_way += 1;
+        if in_flight < IN_FLIGHT_MAX {
+            in_flight += 1;
             let sender = sender.clone();
             // The receiver outlives every sender: it is drained below.
-            std::thread::spawn(move || sender.send(once(to)).ok());
+            std::thread::spawn(move || sender.send(connect_once(to)).ok());
         } else {
-            connected.skipped += 1;
+            report.skipped += 1;
         }
-        pause(stop, every);
+
+        pause(stop, interval);
         for outcome in outcomes.try_iter() {
-            under_way -= 1;
-            take(&mut connected, outcome);
+            in_flight -= 1;
+            record(&mut report, outcome);
         }
     }
+
     drop(sender);
     for outcome in outcomes {
-        take(&mut connected, outcome);
+        record(&mut report, outcome);
     }
-    connected
+    report
 }
 
 #[cfg(test)]
@@ -178,14 +183,16 @@ mod tests {
             first.write_all(b"220 hi\r\n").unwrap();
             drop(listener.accept().unwrap());
         });
-        let mut connected = ConnectReport::default();
-        connected.count(&once(to));
-        connected.count(&once(to));
+
+        let mut report = ConnectReport::default();
+        report.count(&connect_once(to));
+        report.count(&connect_once(to));
         server.join().unwrap();
-        connected.count(&once(to));
-        assert_eq!((connected.tried, connected.greeted, connected.reset, connected.refused), (3, 1, 1, 1));
-        assert_eq!(connected.refused_count(), 2);
-        assert!(connected.first_failure.is_some() && connected.failures.len() == 2);
+        report.count(&connect_once(to));
+
+        assert_eq!((report.tried, report.greeted, report.reset, report.refused), (3, 1, 1, 1));
+        assert_eq!(report.refused_count(), 2);
+        assert!(report.first_failure.is_some() && report.failures.len() == 2);
     }
 
     #[test]
@@ -198,8 +205,9 @@ mod tests {
                 (&stream).write_all(b"220 hi\r\n").ok();
             }
         });
-        let connected = run(to, Duration::from_millis(5), Duration::from_millis(60), &Stop::default());
-        assert!(connected.tried >= 1);
-        assert_eq!(connected.greeted, connected.tried);
+
+        let report = run(to, Duration::from_millis(5), Duration::from_millis(60), &Stop::default());
+        assert!(report.tried >= 1);
+        assert_eq!(report.greeted, report.tried);
     }
 }

@@ -13,15 +13,15 @@ use std::sync::Arc;
 /// Why a command was not acknowledged.
 #[derive(Debug, thiserror::Error)]
 pub enum ImapError {
-    /// The answer was `NO` or `BAD`, with its text.
+    /// The response was `NO` or `BAD`, with this text.
     #[error("IMAP refuses: {0}")]
     Refused(String),
-    /// The connection was lost before the answer.
+    /// The connection was lost before the response.
     #[error(transparent)]
     Lost(#[from] io::Error),
 }
 
-/// All lines of an answer, including the final `OK`.
+/// All lines of a response, including the final `OK`.
 pub type Answer = Vec<String>;
 
 /// A message, as IMAP shows it.
@@ -59,6 +59,7 @@ impl Imap {
         let config = accept_any_certificate().map_err(io::Error::other)?;
         let name = ServerName::IpAddress(to.ip().into());
         let tls = ClientConnection::new(Arc::new(config), name).map_err(io::Error::other)?;
+
         let mut session =
             Self { lines: Lines::new(StreamOwned::new(tls, connect(to)?)), tag: 0, selected: None };
         session.log_in(user, password)?;
@@ -72,21 +73,22 @@ impl<S: Read + Write> ImapSession<S> {
         self.ask(&format!("LOGIN {} {}", quoted(user), quoted(password))).map(drop)
     }
 
-    /// Sends a command and waits for its answer.
+    /// Sends a command and waits for its response.
     pub fn ask(&mut self, command: &str) -> Result<Answer, ImapError> {
         self.tag += 1;
         let tag = format!("t{} ", self.tag);
         self.lines.send_line(&format!("{tag}{command}"))?;
-        let mut heard = Vec::new();
+
+        let mut lines = Vec::new();
         loop {
             let line = self.lines.read_line()?;
             match line.strip_prefix(&tag) {
                 Some(end) if end.starts_with("OK") => {
-                    heard.push(end.to_owned());
-                    return Ok(heard);
+                    lines.push(end.to_owned());
+                    return Ok(lines);
                 }
                 Some(end) => return Err(ImapError::Refused(end.to_owned())),
-                None => heard.push(line),
+                None => lines.push(line),
             }
         }
     }
@@ -113,29 +115,29 @@ impl<S: Read + Write> ImapSession<S> {
             "Message-ID: <{id}>\r\nFrom: <marie@maison.example>\r\nSubject: {id}\r\n\r\nThis is {id}.\r\n"
         );
         // The literal is sent immediately (LITERAL+), with the same write.
-        let answer = self.ask(&format!("APPEND {mailbox} ({flags}) {{{}+}}\r\n{text}", text.len()))?;
-        Ok(last_number(&answer, "[APPENDUID "))
+        let response = self.ask(&format!("APPEND {mailbox} ({flags}) {{{}+}}\r\n{text}", text.len()))?;
+        Ok(last_number(&response, "[APPENDUID "))
     }
 
     /// Sets or removes a flag; returns whether the server's answer shows the message with the new flags.
     pub fn store(&mut self, uid: u32, flag: &str, set: bool) -> Result<bool, ImapError> {
         let sign = if set { '+' } else { '-' };
-        let answer = self.ask(&format!("UID STORE {uid} {sign}FLAGS ({flag})"))?;
+        let response = self.ask(&format!("UID STORE {uid} {sign}FLAGS ({flag})"))?;
         let shown =
             |line: &String| number_after(line, "UID ") == Some(uid) && flags_of(line).contains(flag) == set;
-        Ok(answer.iter().any(shown))
+        Ok(response.iter().any(shown))
     }
 
     /// Moves or copies a message; returns its new number, or `None` if the server found no such message.
     pub fn transfer(&mut self, verb: &str, uid: u32, to: &str) -> Result<Option<u32>, ImapError> {
-        let answer = self.ask(&format!("UID {verb} {uid} {to}"))?;
-        Ok(last_number(&answer, "[COPYUID "))
+        let response = self.ask(&format!("UID {verb} {uid} {to}"))?;
+        Ok(last_number(&response, "[COPYUID "))
     }
 
     /// Finds the number of a message.
     pub fn find(&mut self, id: &str) -> Result<Option<u32>, ImapError> {
-        let answer = self.ask(&format!("UID SEARCH HEADER Message-ID \"<{id}>\""))?;
-        let numbers = answer.iter().find_map(|line| line.strip_prefix("* SEARCH"));
+        let response = self.ask(&format!("UID SEARCH HEADER Message-ID \"<{id}>\""))?;
+        let numbers = response.iter().find_map(|line| line.strip_prefix("* SEARCH"));
         Ok(numbers.and_then(|n| n.split_whitespace().next()).and_then(|n| n.parse().ok()))
     }
 
@@ -147,7 +149,7 @@ impl<S: Read + Write> ImapSession<S> {
             let opened = self.ask(&format!("EXAMINE {name}"))?;
             let validity = last_number(&opened, "[UIDVALIDITY ").unwrap_or_default();
             let fetched = self.ask("UID FETCH 1:* (UID FLAGS BODY.PEEK[HEADER.FIELDS (MESSAGE-ID)])")?;
-            listing.insert(name.clone(), Mailbox { validity, messages: messages(&fetched) });
+            listing.insert(name.clone(), Mailbox { validity, messages: parse_messages(&fetched) });
         }
         Ok(listing)
     }
@@ -165,21 +167,22 @@ fn quoted(text: &str) -> String {
 }
 
 /// Parses the messages of a FETCH: for each a line with number and flags, then its header.
-fn messages(lines: &[String]) -> Vec<Seen> {
-    let mut found = Vec::new();
+fn parse_messages(lines: &[String]) -> Vec<Seen> {
+    let mut messages = Vec::new();
     let mut head: Option<(u32, BTreeSet<String>)> = None;
     for line in lines {
         if line.starts_with("* ") {
-            head = number_after(line, "UID ")
-                .filter(|_| line.contains(" FETCH ("))
-                .map(|uid| (uid, flags_of(line)));
+            head = match number_after(line, "UID ") {
+                Some(uid) if line.contains(" FETCH (") => Some((uid, flags_of(line))),
+                _ => None,
+            };
         } else if let Some(id) = line.split_once(':').and_then(|(_, value)| value.trim().strip_prefix('<'))
             && let Some((uid, flags)) = head.take()
         {
-            found.push(Seen { uid, id: id.trim_end_matches('>').to_owned(), flags });
+            messages.push(Seen { uid, id: id.trim_end_matches('>').to_owned(), flags });
         }
     }
-    found
+    messages
 }
 
 fn flags_of(line: &str) -> BTreeSet<String> {
@@ -187,14 +190,14 @@ fn flags_of(line: &str) -> BTreeSet<String> {
     list.map(|(flags, _)| flags.split_whitespace().map(str::to_owned).collect()).unwrap_or_default()
 }
 
-fn number_after(line: &str, word: &str) -> Option<u32> {
-    let (_, rest) = line.split_once(word)?;
+fn number_after(line: &str, prefix: &str) -> Option<u32> {
+    let (_, rest) = line.split_once(prefix)?;
     rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
 }
 
 /// The last number in a response code.
-fn last_number(answer: &[String], code: &str) -> Option<u32> {
-    answer.iter().find_map(|line| {
+fn last_number(response: &[String], code: &str) -> Option<u32> {
+    response.iter().find_map(|line| {
         let (_, rest) = line.split_once(code)?;
         rest.split_once(']')?.0.split_whitespace().last()?.parse().ok()
     })
@@ -270,8 +273,10 @@ mod tests {
              * 1 FETCH (UID 5 FLAGS (\\Seen \\Recent) BODY[HEADER.FIELDS (MESSAGE-ID)] {19}\nMessage-ID: <a@b>\n\n)\n\
              * 2 FETCH (UID 6 FLAGS () BODY[HEADER.FIELDS (MESSAGE-ID)] {19}\nMessage-ID: <c@b>\n\n)\nt2 OK done\n",
         );
+
         let listing = session.list(&["INBOX".into()]).unwrap();
         let inbox = &listing["INBOX"];
+
         assert_eq!((inbox.validity, inbox.messages.len()), (77, 2));
         assert_eq!((inbox.messages[0].uid, inbox.messages[0].id.as_str()), (5, "a@b"));
         assert!(inbox.messages[0].flags.contains("\\Seen") && inbox.messages[1].flags.is_empty());

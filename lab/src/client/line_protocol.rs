@@ -6,11 +6,12 @@ use std::time::Duration;
 
 /// How long connecting may take: longer than the ingress parks a connection.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(12);
-/// How long an answer may take: longer than a failover.
+/// How long a response may take. This is longer than a failover.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a client that only listens waits for anything.
 const LISTENER_TIMEOUT: Duration = Duration::from_secs(90);
-/// The longest accepted line, bytes.
+
+/// The longest accepted line, in bytes.
 const LINE_MAX: usize = 64 * 1024;
 
 /// Connects, with keepalives that notice a dead server within a few seconds.
@@ -19,11 +20,12 @@ pub fn connect(to: SocketAddr) -> io::Result<TcpStream> {
     stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
     stream.set_write_timeout(Some(ANSWER_TIMEOUT))?;
     stream.set_nodelay(true)?;
-    let alive = socket2::TcpKeepalive::new()
+
+    let keepalive = socket2::TcpKeepalive::new()
         .with_time(Duration::from_secs(1))
         .with_interval(Duration::from_secs(1))
         .with_retries(5);
-    socket2::SockRef::from(&stream).set_tcp_keepalive(&alive)?;
+    socket2::SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
     Ok(stream)
 }
 
@@ -56,7 +58,7 @@ impl<S: Read + Write> Lines<S> {
         self.stream.flush()
     }
 
-    /// The next line, without its end.
+    /// Reads the next line, and returns it without its line ending.
     pub fn read_line(&mut self) -> io::Result<String> {
         loop {
             if let Some(end) = self.read.iter().position(|b| *b == b'\n') {
@@ -66,6 +68,7 @@ impl<S: Read + Write> Lines<S> {
             if self.read.len() > LINE_MAX {
                 return Err(io::Error::other("a line is too long"));
             }
+
             let mut bytes = [0; 4096];
             match self.stream.read(&mut bytes) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
@@ -84,21 +87,21 @@ mod tests {
 
     #[derive(Default)]
     struct Script {
-        pieces: VecDeque<Vec<u8>>,
-        said: Vec<u8>,
+        chunks: VecDeque<Vec<u8>>,
+        written: Vec<u8>,
     }
 
     impl Read for Script {
         fn read(&mut self, to: &mut [u8]) -> io::Result<usize> {
-            let piece = self.pieces.pop_front().unwrap_or_default();
-            to[..piece.len()].copy_from_slice(&piece);
-            Ok(piece.len())
+            let chunk = self.chunks.pop_front().unwrap_or_default();
+            to[..chunk.len()].copy_from_slice(&chunk);
+            Ok(chunk.len())
         }
     }
 
     impl Write for Script {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.said.extend_from_slice(bytes);
+            self.written.extend_from_slice(bytes);
             Ok(bytes.len())
         }
         fn flush(&mut self) -> io::Result<()> {
@@ -108,14 +111,16 @@ mod tests {
 
     #[test]
     fn lines_come_whole_however_the_network_cuts_them() {
-        let pieces = ["22", "0 hi\r\n250 ", "ok\n", "lost"];
+        let chunks = ["22", "0 hi\r\n250 ", "ok\n", "lost"];
         let script =
-            Script { pieces: pieces.iter().map(|p| p.as_bytes().to_vec()).collect(), ..Default::default() };
+            Script { chunks: chunks.iter().map(|p| p.as_bytes().to_vec()).collect(), ..Default::default() };
         let mut lines = Lines::new(script);
+
         assert_eq!(lines.read_line().unwrap(), "220 hi");
         assert_eq!(lines.read_line().unwrap(), "250 ok");
         assert_eq!(lines.read_line().unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+
         lines.send_line("QUIT").unwrap();
-        assert_eq!(lines.stream.said, b"QUIT\r\n");
+        assert_eq!(lines.stream.written, b"QUIT\r\n");
     }
 }

@@ -10,16 +10,16 @@ use std::time::{Duration, Instant};
 pub use thermidor_cli::lab::Load;
 
 /// How long a connection waits before it tries again.
-const RETRY: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How often to check whether all connections are finished.
-const LOOK: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Why an item was not acknowledged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SendError {
-    /// The connection broke, or the answer was a temporary error: try again.
+    /// The connection broke, or the response was a temporary error, so the item is sent again.
     Again(String),
-    /// The answer was a permanent error.
+    /// The response was a permanent error.
     Refused(String),
 }
 
@@ -48,25 +48,25 @@ pub struct DeliveryReport {
     pub unknown: Vec<String>,
     /// How many connections could not be opened, by reason.
     pub not_opened: BTreeMap<String, u64>,
-    /// Longest time without an acknowledgement, ms. If the client was stopped, the time until then counts too.
+    /// The longest time without an acknowledgement. If the client was stopped, the time until then counts too.
     pub longest_gap_ms: u64,
-    /// Total time, ms.
+    /// The duration of the whole run.
     pub took_ms: u64,
 }
 
-struct Account {
+struct Progress {
     delivered: DeliveryReport,
     last: Instant,
 }
 
-impl Account {
+impl Progress {
     fn acknowledge(&mut self, name: String) {
-        self.waited(Instant::now());
+        self.record_gap(Instant::now());
         self.delivered.acknowledged.push(name);
     }
 
-    /// Records that nothing was acknowledged between the last time and this one.
-    fn waited(&mut self, until: Instant) {
+    /// Records that nothing was acknowledged between `self.last` and `until`.
+    fn record_gap(&mut self, until: Instant) {
         let gap = until.saturating_duration_since(self.last).as_millis() as u64;
         self.delivered.longest_gap_ms = self.delivered.longest_gap_ms.max(gap);
         self.last = until;
@@ -81,22 +81,25 @@ pub fn run<S: Session>(
 ) -> DeliveryReport {
     let began = Instant::now();
     let next = AtomicU64::new(0);
-    let account = Mutex::new(Account { delivered: DeliveryReport::default(), last: began });
-    let over = || stopped(stop) || began.elapsed() > Duration::from_secs(load.limit_s);
+    let progress = Mutex::new(Progress { delivered: DeliveryReport::default(), last: began });
+    let is_over = || stopped(stop) || began.elapsed() > Duration::from_secs(load.limit_s);
+
     std::thread::scope(|scope| {
-        let worker = || work(load, stop, &open, &next, &account, &over);
+        let worker = || work(load, stop, &open, &next, &progress, &is_over);
         let workers: Vec<_> = (0..load.parallel.max(1)).map(|_| scope.spawn(worker)).collect();
+
         // The time from the last acknowledgement to the end counts as a gap. It ends here, not when the workers return.
-        while !over() && !workers.iter().all(|worker| worker.is_finished()) {
-            std::thread::sleep(LOOK);
+        while !is_over() && !workers.iter().all(|worker| worker.is_finished()) {
+            std::thread::sleep(POLL_INTERVAL);
         }
-        if over() {
-            account.lock().waited(Instant::now());
+        if is_over() {
+            progress.lock().record_gap(Instant::now());
         }
     });
-    let mut account = account.into_inner();
-    account.delivered.took_ms = began.elapsed().as_millis() as u64;
-    account.delivered
+
+    let mut progress = progress.into_inner();
+    progress.delivered.took_ms = began.elapsed().as_millis() as u64;
+    progress.delivered
 }
 
 fn work<S: Session>(
@@ -104,33 +107,38 @@ fn work<S: Session>(
     stop: &Stop,
     open: &impl Fn() -> Result<S, SendError>,
     next: &AtomicU64,
-    account: &Mutex<Account>,
-    over: &impl Fn() -> bool,
+    progress: &Mutex<Progress>,
+    is_over: &impl Fn() -> bool,
 ) {
-    let with = |edit: &dyn Fn(&mut Account)| edit(&mut account.lock());
+    let with = |edit: &dyn Fn(&mut Progress)| edit(&mut progress.lock());
     let mut session: Option<S> = None;
-    while !over() {
+
+    while !is_over() {
         let number = next.fetch_add(1, Ordering::Relaxed);
         if load.count.is_some_and(|count| number >= count) {
             return;
         }
+
+        // Each item is sent until it is acknowledged or refused.
         let name = format!("{}-{number}", load.prefix);
         let mut sent = false;
         loop {
-            if over() {
+            if is_over() {
                 if sent {
                     with(&|a| a.delivered.unknown.push(name.clone()));
                 }
                 return;
             }
+
             let mut opened = match session.take().map_or_else(open, Ok) {
                 Ok(opened) => opened,
-                Err(SendError::Again(why) | SendError::Refused(why)) => {
-                    with(&|a| *a.delivered.not_opened.entry(why.clone()).or_default() += 1);
-                    pause(stop, RETRY);
+                Err(SendError::Again(reason) | SendError::Refused(reason)) => {
+                    with(&|a| *a.delivered.not_opened.entry(reason.clone()).or_default() += 1);
+                    pause(stop, RETRY_DELAY);
                     continue;
                 }
             };
+
             if sent {
                 with(&|a| *a.delivered.resent.entry(name.clone()).or_default() += 1);
             }
@@ -141,15 +149,16 @@ fn work<S: Session>(
                     session = Some(opened);
                     break;
                 }
-                Err(SendError::Refused(why)) => {
+                Err(SendError::Refused(reason)) => {
                     with(&|a| {
-                        a.delivered.refused.insert(name.clone(), why.clone());
+                        a.delivered.refused.insert(name.clone(), reason.clone());
                     });
                     break;
                 }
-                Err(SendError::Again(_)) => pause(stop, RETRY),
+                Err(SendError::Again(_)) => pause(stop, RETRY_DELAY),
             }
         }
+
         if load.pause_ms > 0 {
             pause(stop, Duration::from_millis(load.pause_ms));
         }
@@ -167,20 +176,21 @@ mod tests {
 
     struct Scripted<'a> {
         calls: &'a AtomicU64,
-        answer: fn(u64) -> Result<(), SendError>,
+        respond: fn(u64) -> Result<(), SendError>,
     }
 
     impl Session for Scripted<'_> {
         fn put(&mut self, _: &str) -> Result<(), SendError> {
-            (self.answer)(self.calls.fetch_add(1, Ordering::Relaxed))
+            (self.respond)(self.calls.fetch_add(1, Ordering::Relaxed))
         }
     }
 
     #[test]
     fn a_lost_acknowledgement_is_sent_again_under_the_same_name() {
         let calls = AtomicU64::new(0);
-        let answer = |n| if n == 1 { Err(SendError::Again("reset".into())) } else { Ok(()) };
-        let report = run(&load(3), &Stop::default(), || Ok(Scripted { calls: &calls, answer }));
+        let respond = |n| if n == 1 { Err(SendError::Again("reset".into())) } else { Ok(()) };
+        let report = run(&load(3), &Stop::default(), || Ok(Scripted { calls: &calls, respond }));
+
         assert_eq!(report.acknowledged, ["m-0", "m-1", "m-2"]);
         assert_eq!(report.resent, BTreeMap::from([("m-1".to_owned(), 1)]));
         assert!(report.refused.is_empty() && report.unknown.is_empty());
@@ -189,12 +199,13 @@ mod tests {
     #[test]
     fn a_refusal_is_final_and_a_home_not_reached_is_counted() {
         let calls = AtomicU64::new(0);
-        let answer = |n| if n == 0 { Err(SendError::Refused("550 no".into())) } else { Ok(()) };
+        let respond = |n| if n == 0 { Err(SendError::Refused("550 no".into())) } else { Ok(()) };
         let opens = AtomicU64::new(0);
         let report = run(&load(2), &Stop::default(), || match opens.fetch_add(1, Ordering::Relaxed) {
             0 => Err(SendError::Again("connection refused".into())),
-            _ => Ok(Scripted { calls: &calls, answer }),
+            _ => Ok(Scripted { calls: &calls, respond }),
         });
+
         assert_eq!(report.acknowledged, ["m-1"]);
         assert_eq!(report.refused["m-0"], "550 no");
         assert_eq!(report.not_opened["connection refused"], 1);
@@ -213,6 +224,7 @@ mod tests {
                 Err(SendError::Again("gone".into()))
             }
         }
+
         let stop = Stop::default();
         let report = run(&load(5), &stop, || Ok(Waits(&stop)));
         assert_eq!(report.acknowledged, ["m-0"]);
@@ -230,6 +242,7 @@ mod tests {
                 Err(SendError::Again("gone".into()))
             }
         }
+
         let report = run(&load(5), &stop, || Ok(Ends(&stop, Cell::new(false))));
         assert_eq!(report.unknown, ["m-0"]);
         assert!(report.acknowledged.is_empty());

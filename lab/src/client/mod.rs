@@ -16,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use thermidor_cli::lab::ClientCommand;
 
-/// Set when the client must stop.
+/// A flag that is set when the client must stop.
 pub type Stop = Arc<AtomicBool>;
 
 pub fn stopped(stop: &Stop) -> bool {
@@ -25,13 +25,13 @@ pub fn stopped(stop: &Stop) -> bool {
 
 /// Sleeps, but at most until the client must stop; checks every 10 ms.
 pub fn pause(stop: &Stop, duration: Duration) {
-    let until = std::time::Instant::now() + duration;
+    let deadline = std::time::Instant::now() + duration;
     while !stopped(stop) {
-        let left = until.saturating_duration_since(std::time::Instant::now());
-        if left.is_zero() {
+        let remaining = deadline.saturating_duration_since(std::time::Instant::now());
+        if remaining.is_zero() {
             return;
         }
-        std::thread::sleep(left.min(Duration::from_millis(10)));
+        std::thread::sleep(remaining.min(Duration::from_millis(10)));
     }
 }
 
@@ -47,6 +47,7 @@ pub fn run(command: ClientCommand) -> anyhow::Result<String> {
             stop.store(true, Ordering::Relaxed);
         }
     });
+
     let report = match command {
         ClientCommand::Smtp { to, rcpt, from, load } => {
             serde_json::to_string(&load::run(&load, &stop, || smtp::Smtp::open(to, &from, &rcpt)))

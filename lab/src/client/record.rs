@@ -21,16 +21,17 @@ impl Record {
 impl Session for Record {
     fn put(&mut self, name: &str) -> Result<(), SendError> {
         self.0.send_line(&format!("PUT {name}"))?;
-        let answer = self.0.read_line()?;
-        if answer.starts_with("ok ") { Ok(()) } else { Err(SendError::Refused(answer)) }
+        let response = self.0.read_line()?;
+        if response.starts_with("ok ") { Ok(()) } else { Err(SendError::Refused(response)) }
     }
 }
 
-/// All lines of the service.
+/// Returns all lines that the service has stored.
 pub fn list(to: SocketAddr) -> io::Result<Vec<String>> {
     let mut lines = Lines::new(connect(to)?);
     lines.read_line()?;
     lines.send_line("LIST")?;
+
     let mut list = Vec::new();
     loop {
         let line = lines.read_line()?;

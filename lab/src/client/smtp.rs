@@ -19,38 +19,39 @@ impl Smtp {
     pub fn open(to: SocketAddr, from: &str, rcpt: &[String]) -> Result<Self, SendError> {
         let mut session =
             Self { lines: Lines::new(connect(to)?), from: from.to_owned(), rcpt: rcpt.to_vec() };
-        session.answer('2')?;
-        session.ask(&format!("EHLO {ID_DOMAIN}"), '2')?;
+        session.read_response('2')?;
+        session.request(&format!("EHLO {ID_DOMAIN}"), '2')?;
         Ok(session)
     }
 
     /// Sends a message. The lines of its body are separated by CR LF, and none begins with a dot.
     pub fn send(&mut self, name: &str, body: &str) -> Result<(), SendError> {
-        self.ask(&format!("MAIL FROM:<{}>", self.from), '2')?;
+        self.request(&format!("MAIL FROM:<{}>", self.from), '2')?;
         for rcpt in self.rcpt.clone() {
-            self.ask(&format!("RCPT TO:<{rcpt}>"), '2')?;
+            self.request(&format!("RCPT TO:<{rcpt}>"), '2')?;
         }
-        self.ask("DATA", '3')?;
+
+        self.request("DATA", '3')?;
         let head = format!("From: <{}>\r\nTo: <{}>\r\n", self.from, self.rcpt.join(">, <"));
         let id = message_id(name);
         let mail = format!("{head}Subject: {name}\r\nMessage-ID: <{id}>\r\n\r\n{body}\r\n.");
-        self.ask(&mail, '2').map(|_| ())
+        self.request(&mail, '2').map(|_| ())
     }
 
-    fn ask(&mut self, line: &str, good: char) -> Result<String, SendError> {
+    fn request(&mut self, line: &str, expected_class: char) -> Result<String, SendError> {
         self.lines.send_line(line)?;
-        self.answer(good)
+        self.read_response(expected_class)
     }
 
-    /// Reads an answer, whose code must begin with `good`, and returns its last line.
-    fn answer(&mut self, good: char) -> Result<String, SendError> {
+    /// Reads a response, whose code must begin with `expected_class`, and returns its last line.
+    fn read_response(&mut self, expected_class: char) -> Result<String, SendError> {
         loop {
             let line = self.lines.read_line()?;
             if line.chars().nth(3) == Some('-') {
                 continue;
             }
             return match line.chars().next() {
-                Some(first) if first == good => Ok(line),
+                Some(first) if first == expected_class => Ok(line),
                 Some('5') => Err(SendError::Refused(line)),
                 _ => Err(SendError::Again(line)),
             };
@@ -76,39 +77,41 @@ mod tests {
     use std::net::TcpListener;
 
     /// A server that answers each line with the next answer of its script.
-    fn scripted(answers: &'static [&'static str]) -> (SocketAddr, std::thread::JoinHandle<Vec<String>>) {
+    fn scripted(responses: &'static [&'static str]) -> (SocketAddr, std::thread::JoinHandle<Vec<String>>) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let to = listener.local_addr().unwrap();
         let server = std::thread::spawn(move || {
             let (stream, _) = listener.accept().unwrap();
-            let mut heard = Vec::new();
+            let mut received = Vec::new();
             let mut lines = BufReader::new(stream.try_clone().unwrap()).lines();
-            for answer in answers {
-                (&stream).write_all(answer.as_bytes()).unwrap();
-                let in_data = answer.starts_with("354");
+            for response in responses {
+                (&stream).write_all(response.as_bytes()).unwrap();
+                let in_data = response.starts_with("354");
                 while let Some(Ok(line)) = lines.next() {
-                    heard.push(line.clone());
+                    received.push(line.clone());
                     if !in_data || line == "." {
                         break;
                     }
                 }
             }
-            heard
+            received
         });
         (to, server)
     }
 
     #[test]
     fn a_message_counts_only_when_its_end_is_answered_250() {
-        let answers =
+        let responses =
             ["220 hi\r\n", "250-mail\r\n250 8BITMIME\r\n", "250 ok\r\n", "250 ok\r\n", "354 go\r\n"];
-        let (to, server) = scripted(Box::leak(Box::new(answers)));
+        let (to, server) = scripted(Box::leak(Box::new(responses)));
         let mut smtp = Smtp::open(to, "a@elsewhere.example", &["marie@example.org".into()]).unwrap();
-        let trouble = smtp.put("m-1").unwrap_err();
-        assert!(matches!(trouble, SendError::Again(_)), "the connection ended before the 250: {trouble:?}");
-        let heard = server.join().unwrap();
-        assert!(heard.contains(&format!("Message-ID: <{}>", message_id("m-1"))));
-        assert_eq!(heard.last().unwrap(), ".");
+
+        let error = smtp.put("m-1").unwrap_err();
+        assert!(matches!(error, SendError::Again(_)), "the connection ended before the 250: {error:?}");
+
+        let received = server.join().unwrap();
+        assert!(received.contains(&format!("Message-ID: <{}>", message_id("m-1"))));
+        assert_eq!(received.last().unwrap(), ".");
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::fmt;
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Claim {
     text: String,
-    seen: String,
+    observed: String,
     held: bool,
 }
 
@@ -17,14 +17,14 @@ pub struct Claims {
 
 impl Claims {
     /// Prints and records a claim with what was observed; returns whether it was true.
-    pub fn claim(&mut self, text: &str, held: bool, seen: impl Into<String>) -> bool {
-        let seen = seen.into();
-        println!("  {} {text}{}", mark(held), detail(&seen));
-        self.claims.push(Claim { text: text.to_owned(), seen, held });
+    pub fn claim(&mut self, text: &str, held: bool, observed: impl Into<String>) -> bool {
+        let observed = observed.into();
+        println!("  {} {text}{}", mark(held), detail(&observed));
+        self.claims.push(Claim { text: text.to_owned(), observed, held });
         held
     }
 
-    /// Records a time, ms.
+    /// Records a measured time, in milliseconds.
     pub fn time(&mut self, text: &str, ms: u64) {
         self.times.push((text.to_owned(), ms));
     }
@@ -43,14 +43,14 @@ fn mark(held: bool) -> &'static str {
     if held { "[ok]  " } else { "[FAIL]" }
 }
 
-fn detail(seen: &str) -> String {
-    if seen.is_empty() { String::new() } else { format!(": {seen}") }
+fn detail(observed: &str) -> String {
+    if observed.is_empty() { String::new() } else { format!(": {observed}") }
 }
 
 impl fmt::Display for Claims {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for claim in &self.claims {
-            writeln!(f, "  {} {}{}", mark(claim.held), claim.text, detail(&claim.seen))?;
+            writeln!(f, "  {} {}{}", mark(claim.held), claim.text, detail(&claim.observed))?;
         }
         for (text, ms) in &self.times {
             writeln!(f, "  {:>7.2} s  {text}", *ms as f64 / 1000.0)?;
@@ -69,9 +69,11 @@ mod tests {
         assert!(!ledger.all_held());
         ledger.claim("mail arrives", true, "200 of 200");
         ledger.time("failover", 1500);
+
         assert!(ledger.all_held());
         ledger.claim("nothing is lost", false, "missing m-7");
         assert!(!ledger.all_held());
+
         let text = ledger.to_string();
         assert!(text.contains("[FAIL] nothing is lost: missing m-7") && text.contains("1.50 s  failover"));
         assert!(text.ends_with("2 claims, 1 failed"));

@@ -9,13 +9,14 @@ use thermidor_model::heat::ByClass;
 
 /// How many times faster than a real one the room is in this step.
 const SPEED: u32 = 300;
-/// The room at first, and outdoors: only the radiator can warm it, °C.
+/// The room's initial temperature. It is as cold outdoors, so only the radiator can warm the room.
 const COLD_C: f64 = 18.5;
-/// The lower end of the comfort band, °C.
+/// The lower end of the comfort band.
 pub(super) const WARM_C: f64 = 19.5;
-/// Less than one core of two, W.
+
+/// The radiator's power limit, which is less than one core of two.
 const LIMIT_W: f64 = 100.0;
-/// Less than this is no work, W.
+/// Less power than this does not count as work.
 pub(super) const WORK_W: f64 = 10.0;
 /// With this `move_gain_w` mail moves only when it is told to.
 const NEVER_W: u32 = 20_000;
@@ -38,42 +39,47 @@ impl Demo {
         title("A room without a service is cold: filler warms it, and gives way when mail moves in");
         let status = self.home.wait(30, "mail to run", |s| s.runs_on(SERVICE).is_some())?;
         let room = self.other_radiator(status.runs_on(SERVICE).context("mail runs")?)?;
+
         println!("    {FILLER}");
         self.home.apply(&format!("{}{FILLER}\n", self.with_cold_room(&room)))?;
         self.warm_up(&room)?;
         self.tap_on_page(&room)?;
         self.give_way(&room)?;
+
         self.home.run_here(&["target", &room, "auto"])?;
         self.home.apply(&self.yaml())?;
-        let rests = |s: &Status| {
+        let is_idle = |s: &Status| {
             RADIATORS
                 .iter()
                 .all(|r| s.member(r).is_some_and(|m| m.heat.is_some()) && given(s, r).plain_load < 1.0)
         };
-        let ended = self.home.wait(30, "filler to end", rests);
+        let ended = self.home.wait(30, "filler to end", is_idle);
         self.ledger.claim("without `filler:` no heat is made for its own sake", ended.is_ok(), "");
         Ok(())
     }
 
-    /// The other rooms want no heat meanwhile: all radiators share this machine's cores.
+    /// Returns a home.yaml in which only `room` wants heat, since all radiators share this machine's cores.
     pub(super) fn with_cold_room(&self, room: &str) -> String {
         let cold = format!(
             "  {room}:\n    heats: room\n    power: 250\n    limit: {LIMIT_W}\n    sensor: {{ simulated: {{ start: {COLD_C}, \
              loss_w_per_k: 5, capacity_kj_per_k: 240, outdoor: {COLD_C}, speed: {SPEED} }} }}\n    comfort: {{ target: 20.0 }}\n"
         );
         ["radiators:\n", &cold].concat().lines().for_each(|line| println!("    {line}"));
+
         let rooms = RADIATORS.map(|name| if name == room { cold.clone() } else { usual_room(name, 10.0) });
         home_yaml(&self.home.lab.floating().to_string(), &rooms.concat(), NEVER_W)
     }
 
     fn warm_up(&mut self, room: &str) -> Result<()> {
         let began = Instant::now();
-        let burns = |s: &Status| temperature_c(s, room) < WARM_C && given(s, room).plain_load > WORK_W;
-        let cold = self.home.wait(60, "filler to heat the cold room", burns).context(ONLY_IDLE)?;
+        let is_heating = |s: &Status| temperature_c(s, room) < WARM_C && given(s, room).plain_load > WORK_W;
+        let cold = self.home.wait(60, "filler to heat the cold room", is_heating).context(ONLY_IDLE)?;
         self.home.run_here(&["radiator", "show", room])?;
+
         let warm = self.home.wait(120, "the room to be warm", |s| temperature_c(s, room) >= WARM_C);
         self.ledger.time("until filler has warmed the simulated room", ms(began));
-        let seen = match &warm {
+
+        let observed = match &warm {
             Ok(warm) => format!(
                 "{room} went from {:.1} to {:.1} °C",
                 temperature_c(&cold, room),
@@ -82,7 +88,7 @@ impl Demo {
             Err(error) => format!("{ONLY_IDLE}: {error:#}"),
         };
         let by_filler = warm.is_ok_and(|s| s.runs_on(SERVICE) != Some(room));
-        self.ledger.claim("filler warms a room in which no service runs", by_filler, seen);
+        self.ledger.claim("filler warms a room in which no service runs", by_filler, observed);
         Ok(())
     }
 
@@ -91,6 +97,7 @@ impl Demo {
         self.home.run_here(&["target", room, "28"])?;
         self.home.run_here(&["move", SERVICE, room])?;
         self.home.wait(90, "mail to run in the warm room", |s| s.runs_on(SERVICE) == Some(room))?;
+
         let stream = self.smtp("beside-filler", &["--pause-ms", "20"])?;
         // The first measurement with mail's work sets the quota that the next one shows.
         std::thread::sleep(Duration::from_secs(2));
@@ -101,7 +108,8 @@ impl Demo {
         let shared = self.home.wait(60, "filler to give way", gives_way);
         let delivered: DeliveryReport = stream.stop()?;
         self.remember(&delivered);
-        let seen = match &shared {
+
+        let observed = match &shared {
             Ok(status) => {
                 let ByClass { services, plain_load, .. } = given(status, room);
                 let accepted = delivered.acknowledged.len();
@@ -111,8 +119,8 @@ impl Demo {
             }
             Err(error) => format!("{error:#}"),
         };
-        let fine = shared.is_ok() && !delivered.acknowledged.is_empty() && delivered.refused.is_empty();
-        self.ledger.claim("filler gives way to mail", fine, seen);
+        let held = shared.is_ok() && !delivered.acknowledged.is_empty() && delivered.refused.is_empty();
+        self.ledger.claim("filler gives way to mail", held, observed);
         Ok(())
     }
 }

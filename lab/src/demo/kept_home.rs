@@ -10,7 +10,7 @@ use thermidor_api::states::RadiatorState;
 
 const NEW_RADIATORS: [&str; 3] = ["atelier", "cuisine", "mansarde"];
 const OUTDOOR_C: f64 = 4.0;
-/// Of the 250 W that stand for all processors of this machine, so that filler leaves most of them alone, W.
+/// Each radiator's power limit. 250 W stand for all processors of this machine, so filler leaves most of them alone.
 const LIMIT_W: f64 = 40.0;
 
 /// A simulated room.
@@ -18,11 +18,11 @@ struct Room {
     radiator: &'static str,
     title: &'static str,
     start_c: f64,
-    /// What `comfort:` says.
+    /// The value of `comfort:` in home.yaml.
     comfort: &'static str,
     loss_w_per_k: f64,
     capacity_kj_per_k: f64,
-    /// The power of a heater whose plug is the program `true`, W.
+    /// The power of a heater whose plug is the program `true`.
     element_w: Option<f64>,
 }
 
@@ -102,7 +102,7 @@ impl Demo {
         self.pair(RADIATORS[0])
     }
 
-    /// Until then the friends take no backup of the recovered home.
+    /// Has both friends confirm the recovery. Until then they take no backup of the recovered home.
     pub(super) fn confirm_recovery(&self) -> Result<()> {
         title("Both friends confirm that the home was recovered");
         for (_, radiator) in FRIENDS {
@@ -115,8 +115,9 @@ impl Demo {
 
     /// Lets the new radiators join, and gives each one a room.
     pub(super) fn furnish(&mut self) -> Result<()> {
-        let seat = self.home.current_radiator().to_owned();
-        self.print_the_kit(&seat)?;
+        let current = self.home.current_radiator().to_owned();
+        self.print_the_kit(&current)?;
+
         title("Three new radiators join, and the home gets warm and cold rooms");
         let began = Instant::now();
         // Their engines start in parallel.
@@ -130,11 +131,13 @@ impl Demo {
             let is_on = |s: &Status| s.member(name).is_some_and(|m| m.state == RadiatorState::On);
             self.home.wait(60, &format!("{name} to be on"), is_on)?;
         }
+
         self.home.apply(&yaml(self.home.lab.floating()))?;
         println!(
             "  The rooms are simulated, {SPEED} times faster than real ones, and so are the weather and one room's heater.\n  \
              Filler really takes idle processors of this machine."
         );
+
         let is_ready = |s: &Status| {
             let has_room = |room: &Room| s.member(room.radiator).is_some_and(|m| m.temperature_c.is_some());
             let copies = ROOMS.iter().filter(|room| s.in_sync(room.radiator)).count();
@@ -144,6 +147,7 @@ impl Demo {
                 && ROOMS.iter().all(has_room)
         };
         self.home.wait(180, "four temperatures, and mail with three replicas", is_ready)?;
+
         // Until the first backup the page would show three warnings.
         self.home.run_here(&["backup", "run"])?;
         self.ledger

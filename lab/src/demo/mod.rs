@@ -25,29 +25,31 @@ use steps::Demo;
 
 const LAB: &str = "demo";
 
-/// Has the program `$0` remove the lab `$1`, and the one that builds its images. A second Ctrl-C does not stop that.
-const SWEEP: &str = r#"trap '' INT TERM PIPE
+/// Has the program `$0` remove the lab `$1`, and the lab that builds its images. A second Ctrl-C does not stop that.
+const SWEEP_SCRIPT: &str = r#"trap '' INT TERM PIPE
 printf "\ninterrupted: removing the demo's machines\n"
 "$0" lab-sweep "builder-$$" && "$0" lab-sweep "$1" && exit 130
 echo "Run 'thermidor lab-sweep' to remove the rest." >&2
 exit 1"#;
 
-/// Runs the demo; an error if anything failed.
+/// Runs the demo. Returns an error if anything failed.
 pub fn run(options: Options, keep: bool, skip_story: bool) -> Result<()> {
     end_on_interrupt(options.helper.clone())?;
     let began = Instant::now();
     let options = options.with_images(&crate::images::demo_images(), &|text| println!("  {text}"))?;
     let radiators = if skip_story { &steps::RADIATORS[..1] } else { &steps::RADIATORS };
     let mut demo = Demo::new(Home::new(Lab::new(LAB, radiators, options)?, radiators[0]));
-    let told = match (keep, skip_story) {
+
+    let outcome = match (keep, skip_story) {
         (false, _) => demo.play(),
         (true, false) => demo.play().and_then(|()| demo.confirm_recovery()).and_then(|()| demo.furnish()),
         (true, true) => demo.found_without_story().and_then(|()| demo.furnish()),
     };
-    if let Err(error) = &told {
+    if let Err(error) = &outcome {
         demo.ledger.claim("the demo ran to its end", false, format!("{error:#}"));
     }
     demo.ledger.time("the whole demo", began.elapsed().as_millis() as u64);
+
     if !demo.ledger.all_held() {
         println!(
             "\nThe demo failed. These are the last lines of all logs; the files are in {} until the demo ends",
@@ -55,6 +57,7 @@ pub fn run(options: Options, keep: bool, skip_story: bool) -> Result<()> {
         );
         demo.print_ends_of_logs();
     }
+
     println!("\nWhat was shown\n{}", demo.ledger);
     if keep {
         keep_running(&demo);
@@ -76,6 +79,7 @@ fn keep_running(demo: &Demo) -> ! {
             println!("  {:<8} {line}", radiator.name());
         }
     }
+
     println!("`thermidor status` and all other commands work there. Press Ctrl-C here to remove the home.");
     if let Err(error) = page::offer_links(&demo.home) {
         eprintln!("can't offer the web page: {error:#}");
@@ -100,14 +104,16 @@ fn end_on_interrupt(helper: PathBuf) -> Result<()> {
             };
             // The receiver waits for this at the end of this function.
             ready.send(Ok(())).ok();
+
             tokio::select! {
                 _ = tokio::signal::ctrl_c() => {}
                 _ = terminated.recv() => {}
             }
+
             // A registration or a sweep that has begun must finish. The lock ends with this program, and the next one
             // reports an error in taking it.
             let _finished = registry::lock();
-            let error = Command::new("sh").args(["-c", SWEEP]).arg(helper).arg(LAB).exec();
+            let error = Command::new("sh").args(["-c", SWEEP_SCRIPT]).arg(helper).arg(LAB).exec();
             eprintln!("can't remove the demo's machines: {error}. Run `thermidor lab-sweep {LAB}`");
             std::process::exit(1);
         });

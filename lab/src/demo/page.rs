@@ -10,7 +10,7 @@ use thermidor_api::page::action::PageAction;
 use thermidor_model::spec::PAGE_PORT;
 
 const PERSON: &str = "marie";
-/// One tap above the room's 20 °C.
+/// The target after one tap on +, in a room that was set to 20 °C.
 const TAPPED_C: f64 = 20.5;
 
 /// What `thermidor page -o json` prints.
@@ -28,7 +28,7 @@ impl Links {
     }
 }
 
-/// The same link at a port of this computer.
+/// Rewrites a link so that it leads to a port of this computer.
 fn on_localhost(link: &str, port: u16) -> Result<String> {
     let (scheme, rest) = link.split_once("://").context("a link has no scheme")?;
     let (_, path) = rest.split_once('/').context("a link has no path")?;
@@ -52,6 +52,7 @@ pub(super) fn offer_links(home: &Home) -> Result<()> {
 fn print_links(home: &Home, port: u16) -> Result<()> {
     let family = on_localhost(&Links::printed_by(home, &["page", "invite", PERSON])?.http, port)?;
     let admin = on_localhost(&Links::printed_by(home, &["page"])?.https, port)?;
+
     println!("\nOpen the home's web page in a browser on this machine:");
     println!("  family   {family}");
     println!("  admin    {admin}");
@@ -73,29 +74,34 @@ impl Demo {
             curl.args(["--fail-with-body", "-sS", "--noproxy", "*", "--max-time", "30"]);
             output(curl.args(["--header", &format!("Origin: {origin}")]).args(arguments))
         };
+
+        // Opening the link logs the device in.
         let head = send(&["--include", "--data", "", &link])?;
         let token = head.lines().find_map(|line| line.strip_prefix("x-login: ")).context("no login")?;
         let login = format!("Authorization: Bearer {token}");
         let curl = |arguments: &[&str]| send(&[&["--header", login.as_str()], arguments].concat());
+
         let screen = curl(&[origin])?;
         let shows = |name: &&str| screen.contains(&format!("id=\"room-{name}\""));
         ensure!(RADIATORS.iter().all(shows), "the page lacks a room: {screen}");
+
         let tap = PageAction::Target { radiator: room.parse()?, celsius: TAPPED_C, until: None };
         curl(&[
             "--data-urlencode",
             &format!("deed={}", serde_json::to_string(&tap)?),
             &format!("{origin}/do"),
         ])?;
+
         let has_arrived = |s: &Status| s.member(room).is_some_and(|m| m.target_c == Some(TAPPED_C));
         let arrived = self.home.wait(30, "the tap's target", has_arrived);
-        let seen = match &arrived {
+        let observed = match &arrived {
             Ok(_) => format!("{room} is to have {TAPPED_C} °C"),
             Err(error) => format!("{error:#}"),
         };
         self.ledger.claim(
             "the web page shows the rooms, and a tap arrives in `status`",
             arrived.is_ok(),
-            seen,
+            observed,
         );
         Ok(())
     }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 const OUTAGE: Duration = Duration::from_secs(5);
 /// The time between the return of one link and the next.
-const LINKS_APART: Duration = Duration::from_secs(1);
+const LINK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Demo {
     pub(super) fn reboot_switch(&mut self) -> Result<()> {
@@ -21,22 +21,23 @@ impl Demo {
         };
         let epoch = |status: Status| status.service(SERVICE).map(|mail| mail.epoch).context("mail exists");
         let before = epoch(self.home.wait(60, "mail to have the address", is_whole)?)?;
-        let to = SocketAddr::from((self.home.lab.floating(), 25));
-        let mut open = self.home.lab.as_client(|| Lines::greeted_listener(to))??;
 
-        self.home.lab.reboot_switch(OUTAGE, &RADIATORS, LINKS_APART)?;
+        let to = SocketAddr::from((self.home.lab.floating(), 25));
+        let mut connection = self.home.lab.as_client(|| Lines::greeted_listener(to))??;
+
+        self.home.lab.reboot_switch(OUTAGE, &RADIATORS, LINK_INTERVAL)?;
         let back = Instant::now();
-        let answer = open.send_line("NOOP").and_then(|()| open.read_line());
+        let response = connection.send_line("NOOP").and_then(|()| connection.read_line());
         self.ledger.time("from the last link's return until mail answers", ms(back));
-        let goes_on = answer.as_ref().is_ok_and(|answer| answer.starts_with("250"));
-        let seen = answer.unwrap_or_else(|error| error.to_string());
-        self.ledger.claim("a connection from before the outage goes on", goes_on, seen);
+        let goes_on = response.as_ref().is_ok_and(|response| response.starts_with("250"));
+        let observed = response.unwrap_or_else(|error| error.to_string());
+        self.ledger.claim("a connection from before the outage goes on", goes_on, observed);
 
         let delivered: DeliveryReport = self.smtp("switch", &["--count", "20"])?.report()?;
         let after = epoch(self.home.wait(60, "mail to run", is_whole)?)?;
         let is_same = after == before && delivered.acknowledged.len() == 20;
-        let seen = format!("epoch {before} before, {after} after{}", errors_of(&delivered));
-        self.ledger.claim("mail accepts messages again, and was never restarted", is_same, seen);
+        let observed = format!("epoch {before} before, {after} after{}", errors_of(&delivered));
+        self.ledger.claim("mail accepts messages again, and was never restarted", is_same, observed);
         self.remember(&delivered);
         Ok(())
     }

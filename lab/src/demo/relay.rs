@@ -12,10 +12,11 @@ pub(super) fn forward(lab: &Lab, to: SocketAddr) -> Result<u16> {
     let listener = listen(to.port()).context("listen on 127.0.0.1")?;
     let port = listener.local_addr()?.port();
     let relay = move || {
-        if let Err(error) = pass_on_all(listener, to) {
+        if let Err(error) = relay_connections(listener, to) {
             eprintln!("port {port} no longer leads to the home: {error}");
         }
     };
+
     // A thread is in the network of the one that starts it, and the listener stays in that of this computer.
     lab.as_client(|| drop(std::thread::spawn(relay)))?;
     Ok(port)
@@ -28,14 +29,14 @@ fn listen(wanted: u16) -> io::Result<TcpListener> {
     }
 }
 
-fn pass_on_all(listener: TcpListener, to: SocketAddr) -> io::Result<()> {
+fn relay_connections(listener: TcpListener, to: SocketAddr) -> io::Result<()> {
     listener.set_nonblocking(true)?;
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let listener = tokio::net::TcpListener::from_std(listener)?;
         loop {
             let (browser, _) = listener.accept().await?;
             tokio::spawn(async move {
-                if let Err(error) = pass_on(browser, to).await {
+                if let Err(error) = relay_connection(browser, to).await {
                     tracing::debug!("a connection to {to} has failed: {error}");
                 }
             });
@@ -43,7 +44,7 @@ fn pass_on_all(listener: TcpListener, to: SocketAddr) -> io::Result<()> {
     })
 }
 
-async fn pass_on(mut browser: TcpStream, to: SocketAddr) -> io::Result<()> {
+async fn relay_connection(mut browser: TcpStream, to: SocketAddr) -> io::Result<()> {
     let mut home = TcpStream::connect(to).await?;
     browser.set_nodelay(true)?;
     home.set_nodelay(true)?;
@@ -62,15 +63,17 @@ mod tests {
         let to = server.local_addr().unwrap();
         let relay = listen(to.port()).unwrap();
         let mut browser = std::net::TcpStream::connect(relay.local_addr().unwrap()).unwrap();
-        std::thread::spawn(move || pass_on_all(relay, to));
+        std::thread::spawn(move || relay_connections(relay, to));
+
         browser.write_all(b"question").unwrap();
         browser.shutdown(Shutdown::Write).unwrap();
         let mut home = server.accept().unwrap().0;
-        let mut heard = String::new();
-        home.read_to_string(&mut heard).unwrap();
+        let mut received = String::new();
+        home.read_to_string(&mut received).unwrap();
         home.write_all(b", answer").unwrap();
         drop(home);
-        browser.read_to_string(&mut heard).unwrap();
-        assert_eq!(heard, "question, answer");
+        browser.read_to_string(&mut received).unwrap();
+
+        assert_eq!(received, "question, answer");
     }
 }

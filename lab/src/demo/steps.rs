@@ -16,11 +16,13 @@ use thermidor_api::states::RadiatorState;
 
 /// The radiators; the first founds the home.
 pub const RADIATORS: [&str; 3] = ["salon", "bureau", "chambre"];
+
 pub(super) const SERVICE: &str = "mail";
 const USER: &str = "marie@maison.example";
 pub(super) const SECRET: &str = "mail/marie";
-/// Not a real secret: the home exists for minutes, in a network without access to any other.
+/// This is no real secret: the home exists for minutes, in a network without access to any other.
 pub(super) const PASSWORD: &str = "lavande-et-thym-7";
+
 /// The simulated rooms are this many times faster than real ones.
 pub(super) const SPEED: u32 = 20;
 const MINIMUM_STAY_S: u32 = 15;
@@ -83,6 +85,7 @@ impl Demo {
         println!(
             "  The rooms are simulated, {SPEED} times faster than real ones; minimum_stay is {MINIMUM_STAY_S} s."
         );
+
         self.home.set_secret(SECRET, PASSWORD)?;
         let began = Instant::now();
         self.home.apply(&yaml)?;
@@ -90,17 +93,19 @@ impl Demo {
             s.runs_on(SERVICE).is_some() && RADIATORS.iter().all(|r| s.in_sync(r))
         })?;
         self.ledger.time("from `apply` until mail runs, with three replicas in sync", ms(began));
+
         // On a busy machine mail may have started before the coldest room's radiator reported its demand. It then moves
         // there after the minimum stay.
         let in_the_coldest = |s: &Status| {
             s.runs_on(SERVICE).is_some() && s.runs_on(SERVICE) == s.highest_demand().map(|m| m.name.as_str())
         };
         let status = self.home.wait(60, "mail to run in the coldest room", in_the_coldest).unwrap_or(status);
+
         self.home.run_here(&["status"])?;
         self.home.run_here(&["explain", SERVICE])?;
-        let seen =
+        let observed =
             format!("{} needs the most heat", status.highest_demand().map_or("nobody", |m| m.name.as_str()));
-        self.ledger.claim("mail runs in the coldest room", in_the_coldest(&status), seen);
+        self.ledger.claim("mail runs in the coldest room", in_the_coldest(&status), observed);
         Ok(())
     }
 
@@ -118,7 +123,8 @@ impl Demo {
         let status =
             self.home.wait(30, "a leader", |s| s.leader.is_some() && s.runs_on(SERVICE).is_some())?;
         let from = status.runs_on(SERVICE).context("mail runs")?.to_owned();
-        // To the leader if possible, so that the next power loss hits service, leader and address at once.
+
+        // Mail moves to the leader if possible, so that the next power loss hits service, leader and address at once.
         let leader = status.leader.clone().filter(|l| *l != from);
         let other = || RADIATORS.iter().find(|r| **r != from).map(|r| (*r).to_owned());
         let to = leader.or_else(other).context("another radiator")?;
@@ -145,8 +151,9 @@ impl Demo {
 
     /// Raises the target of `to` and lowers the others until mail runs on `to`, while a client keeps connecting.
     fn heat_up(&mut self, from: &str, to: &str) -> Result<()> {
-        let connector = self.connector()?;
+        let connect_probe = self.connect_probe()?;
         std::thread::sleep(Duration::from_millis(500));
+
         // Both other rooms get a low target, since mail could move to the third one otherwise.
         for other in RADIATORS.iter().filter(|r| **r != to) {
             self.home.run_here(&["target", other, "12"])?;
@@ -158,48 +165,61 @@ impl Demo {
             &format!("from the new target until mail runs on {to}, including the minimum stay"),
             ms(began),
         );
+
         let reason = status.service(SERVICE).map(|s| s.reason.clone()).unwrap_or_default();
         self.ledger.claim(&format!("mail follows the heat from {from} to {to}"), true, reason);
+
         std::thread::sleep(Duration::from_secs(1));
-        let connected: ConnectReport = connector.stop()?;
+        let connected: ConnectReport = connect_probe.stop()?;
         self.ledger.time("longest wait for an SMTP greeting during the move", connected.longest_wait_ms);
-        let fine =
+        let held =
             connected.refused_count() == 0 && connected.greeted == connected.tried && connected.tried > 0;
-        let why = connected.first_failure.clone().unwrap_or_default();
-        let seen = format!("{} of {} connections got a greeting {why}", connected.greeted, connected.tried);
-        self.ledger.claim("no connection is refused or reset during the move", fine, seen.trim());
+        let failure = connected.first_failure.clone().unwrap_or_default();
+        let observed =
+            format!("{} of {} connections got a greeting {failure}", connected.greeted, connected.tried);
+        self.ledger.claim("no connection is refused or reset during the move", held, observed.trim());
         Ok(())
+    }
+
+    /// Waits until one radiator leads, runs mail and has the address. Failing that, waits only until mail runs.
+    fn gather_roles(&mut self) -> Result<Status> {
+        let has_all_roles = |s: &Status| {
+            s.runs_on(SERVICE).is_some()
+                && s.leader.as_deref() == s.runs_on(SERVICE)
+                && s.address_holder() == s.runs_on(SERVICE)
+        };
+        let mut with_all_roles =
+            self.home.wait(30, "one radiator to lead, run mail and have the address", has_all_roles);
+        if with_all_roles.is_err() {
+            self.follow_the_leader()?;
+            with_all_roles =
+                self.home.wait(30, "one radiator to lead, run mail and have the address", has_all_roles);
+        }
+        match with_all_roles {
+            Ok(status) => Ok(status),
+            Err(_) => self.home.wait(30, "mail to run", |s| s.runs_on(SERVICE).is_some()),
+        }
     }
 
     /// Cuts the power of the radiator that runs mail, while mail arrives; returns its name.
     fn pull_plug(&mut self) -> Result<String> {
         title("A radiator loses its power, while mail arrives");
-        let all_one = |s: &Status| {
-            s.runs_on(SERVICE).is_some()
-                && s.leader.as_deref() == s.runs_on(SERVICE)
-                && s.address_holder() == s.runs_on(SERVICE)
-        };
-        let mut all_are_one =
-            self.home.wait(30, "one radiator to lead, run mail and have the address", all_one);
-        if all_are_one.is_err() {
-            self.follow_the_leader()?;
-            all_are_one = self.home.wait(30, "one radiator to lead, run mail and have the address", all_one);
-        }
-        let status = match all_are_one {
-            Ok(status) => status,
-            Err(_) => self.home.wait(30, "mail to run", |s| s.runs_on(SERVICE).is_some())?,
-        };
+        let status = self.gather_roles()?;
         let dead = status.runs_on(SERVICE).context("mail runs")?.to_owned();
         let leads = status.leader.as_deref() == Some(&dead);
         let holds = status.address_holder() == Some(&dead);
-        let seen = format!("{dead} (leads the home: {leads}, has the address: {holds})");
+        let observed = format!("{dead} (leads the home: {leads}, has the address: {holds})");
         let claim = "the radiator that loses its power runs mail, leads the home and has its address";
-        self.ledger.claim(claim, leads && holds, seen);
-        let seat = self.other_radiator(&dead)?;
-        self.home.switch_to(&seat);
+        self.ledger.claim(claim, leads && holds, observed);
+
+        let survivor = self.other_radiator(&dead)?;
+        self.home.switch_to(&survivor);
+
+        // Clients work before, during and after the power cut.
         let stream = self.smtp("plug", &["--pause-ms", "20"])?;
-        let connector = self.connector()?;
+        let connect_probe = self.connect_probe()?;
         std::thread::sleep(Duration::from_secs(3));
+
         println!(
             "  {dead} loses its power: all its processes and containers are killed, and its network link is down"
         );
@@ -209,22 +229,26 @@ impl Demo {
         radiator.power_off()?;
         let status =
             self.home.wait(60, "mail to run elsewhere", |s| s.runs_on(SERVICE).is_some_and(|r| r != dead))?;
-        let shown = ms(began);
+        let shown_after_ms = ms(began);
+
         std::thread::sleep(Duration::from_secs(5));
-        let connected: ConnectReport = connector.stop()?;
+        let connected: ConnectReport = connect_probe.stop()?;
         let delivered: DeliveryReport = stream.stop()?;
         self.home.run_here(&["status"])?;
+
         self.ledger.time("failover: longest time without an SMTP greeting", connected.longest_gap_ms);
         self.ledger.time("failover: longest time without an accepted message", delivered.longest_gap_ms);
-        self.ledger.time("failover: until `status` shows the new radiator", shown);
-        let heir = status.runs_on(SERVICE).unwrap_or("nobody").to_owned();
-        self.ledger.claim("mail continues on another radiator", heir != "nobody", heir);
-        let seen = format!("{} accepted, {} resent", delivered.acknowledged.len(), delivered.resent.len());
-        let fine = delivered.acknowledged.len() > 10 && delivered.refused.is_empty();
+        self.ledger.time("failover: until `status` shows the new radiator", shown_after_ms);
+
+        let successor = status.runs_on(SERVICE).unwrap_or("nobody").to_owned();
+        self.ledger.claim("mail continues on another radiator", successor != "nobody", successor);
+        let observed =
+            format!("{} accepted, {} resent", delivered.acknowledged.len(), delivered.resent.len());
+        let held = delivered.acknowledged.len() > 10 && delivered.refused.is_empty();
         self.ledger.claim(
             "mail is accepted again, and no message is refused",
-            fine,
-            format!("{seen}{}", errors_of(&delivered)),
+            held,
+            format!("{observed}{}", errors_of(&delivered)),
         );
         self.remember(&delivered);
         Ok(dead)
@@ -234,11 +258,18 @@ impl Demo {
     fn read_without(&mut self, dead: &str) -> Result<()> {
         title(&format!("{dead}'s disk is removed before any mail is read"));
         let dir = self.home.lab.radiator(dead)?.dir().to_owned();
-        let (data, away) = (dir.join("data"), dir.join("data.away"));
-        let left = self.attached.iter().filter(|l| l.is_attached());
-        let left: Vec<_> = left.map(|l| l.device.clone()).collect();
+        let data = dir.join("data");
+        let away = dir.join("data.away");
+
+        let still_attached = self.attached.iter().filter(|l| l.is_attached());
+        let still_attached: Vec<_> = still_attached.map(|l| l.device.clone()).collect();
         let claim = "the volumes of the radiator without power are no longer attached";
-        self.ledger.claim(claim, !self.attached.is_empty() && left.is_empty(), left.join(", "));
+        self.ledger.claim(
+            claim,
+            !self.attached.is_empty() && still_attached.is_empty(),
+            still_attached.join(", "),
+        );
+
         fs::rename(&data, &away).context("take the disk away")?;
         let read = self.audit(&format!("every accepted message can be read without {dead}"));
         fs::rename(&away, &data).context("bring the disk back")?;
@@ -255,6 +286,7 @@ impl Demo {
         self.home.wait(90, "it to be in sync and vote", back)?;
         self.ledger.time("from power on until the radiator is in sync", ms(began));
         self.ledger.claim("the radiator returns, is in sync and votes again", true, "");
+
         // Mail may have moved back already because of the heat; then `move` would do nothing.
         if self.home.wait(30, "mail to run", |s| s.runs_on(SERVICE).is_some())?.runs_on(SERVICE) != Some(dead)
         {
@@ -272,9 +304,12 @@ impl Demo {
         let first =
             self.home.wait(90, "three voters", is_whole)?.runs_on(SERVICE).context("mail runs")?.to_owned();
         self.home.switch_to(&self.other_radiator(&first)?);
+
         let stream = self.smtp("summer", &["--pause-ms", "200"])?;
         println!("  {first}, which runs mail, is shut down");
         self.home.lab.radiator(&first)?.shut_down()?;
+
+        // The vote goes to the radiator that runs mail now, so the other one may lose its power.
         let has_the_vote =
             |s: &Status| s.voters() == 1 && s.leader.is_some() && s.runs_on(SERVICE) == s.leader.as_deref();
         let last =
@@ -284,6 +319,7 @@ impl Demo {
         let advice = format!("Keep {last} on. You can switch");
         let is_advised = self.home.run_here(&["status"])?.contains(&advice);
         self.ledger.claim("`status` says which plug may be pulled", is_advised, second.clone());
+
         self.home.lab.radiator(&second)?.power_off()?;
         let alone: DeliveryReport = self.smtp("alone", &["--count", "20"])?.report()?;
         self.ledger.claim(
@@ -293,6 +329,7 @@ impl Demo {
         );
         self.remember(&alone);
         self.remember(&stream.stop()?);
+
         for name in [&first, &second] {
             self.home.lab.radiator(name)?.power_on()?;
         }
@@ -300,19 +337,20 @@ impl Demo {
         self.audit("in autumn all three vote again, and every accepted message can be read")
     }
 
-    fn to(&self, port: u16) -> String {
+    fn floating_endpoint(&self, port: u16) -> String {
         format!("{}:{port}", self.home.lab.floating())
     }
 
     pub(super) fn smtp(&self, prefix: &str, more: &[&str]) -> Result<ClientProcess, LabError> {
-        let to = self.to(25);
+        let to = self.floating_endpoint(25);
         let mut args = vec!["smtp", "--to", &to, "--rcpt", USER, "--prefix", prefix];
         args.extend(more);
         ClientProcess::start(&self.home.lab, &args, &[])
     }
 
-    fn connector(&self) -> Result<ClientProcess, LabError> {
-        ClientProcess::start(&self.home.lab, &["connect", "--to", &self.to(25), "--every-ms", "50"], &[])
+    fn connect_probe(&self) -> Result<ClientProcess, LabError> {
+        let to = self.floating_endpoint(25);
+        ClientProcess::start(&self.home.lab, &["connect", "--to", &to, "--every-ms", "50"], &[])
     }
 
     pub(super) fn remember(&mut self, delivered: &DeliveryReport) {
@@ -322,13 +360,13 @@ impl Demo {
     /// Checks that every accepted message is in the mailbox. Postfix accepts a message before it delivers it, so this
     /// waits up to a minute for missing ones.
     pub(super) fn audit(&mut self, text: &str) -> Result<()> {
-        let to = self.to(993);
+        let to = self.floating_endpoint(993);
         let mut last = None;
-        let found = until(Duration::from_secs(60), "every message", || {
+        let waited = until(Duration::from_secs(60), "every message", || {
             let args = ["imap", "--to", &to, "--user", USER];
-            let guest =
+            let client =
                 ClientProcess::start(&self.home.lab, &args, &[("THERMIDOR_IMAP_PASSWORD", PASSWORD)])?;
-            match guest.report::<Vec<String>>() {
+            match client.report::<Vec<String>>() {
                 Ok(present) => last = Some(audit(&self.acknowledged, &present)),
                 Err(error) => println!("  can't read the mailbox yet: {error}"),
             }
@@ -338,7 +376,8 @@ impl Demo {
             }
             Ok(whole.then_some(()))
         });
-        let seen = match &last {
+
+        let observed = match &last {
             None => "can't read the mailbox".to_owned(),
             Some(a) => {
                 let missing =
@@ -349,7 +388,7 @@ impl Demo {
                 )
             }
         };
-        self.ledger.claim(text, found.is_ok() && !self.acknowledged.is_empty(), seen);
+        self.ledger.claim(text, waited.is_ok() && !self.acknowledged.is_empty(), observed);
         Ok(())
     }
 
@@ -379,11 +418,11 @@ pub(super) fn ms(since: Instant) -> u64 {
 
 pub(super) fn errors_of(delivered: &DeliveryReport) -> String {
     let mut text = String::new();
-    if let Some((name, answer)) = delivered.refused.first_key_value() {
-        text.push_str(&format!(" refused: {} ({name}: {answer})", delivered.refused.len()));
+    if let Some((name, response)) = delivered.refused.first_key_value() {
+        text.push_str(&format!(" refused: {} ({name}: {response})", delivered.refused.len()));
     }
-    if let Some((why, times)) = delivered.not_opened.first_key_value() {
-        text.push_str(&format!(" failed connections: {times} ({why})"));
+    if let Some((failure, times)) = delivered.not_opened.first_key_value() {
+        text.push_str(&format!(" failed connections: {times} ({failure})"));
     }
     text
 }

@@ -11,9 +11,9 @@ use thermidor_api::{client, request};
 use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
 
-/// The aim is 30 s; the time that it took is printed.
-const AGREE_WITHIN: Duration = Duration::from_secs(120);
-const GREETING_MAX: Duration = Duration::from_secs(3);
+/// How long the verdict may take to agree with a client. The aim is 30 s, and the actual time is printed.
+const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(120);
+const GREETING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What a client finds and what the home says, at about the same time.
 #[derive(Debug)]
@@ -24,8 +24,8 @@ pub struct Sight {
 }
 
 impl Sight {
-    /// A service whose state is unknown may answer or not.
-    fn is_true(&self) -> bool {
+    /// Whether the home's view matches the client's. A service whose state is unknown may respond or not.
+    fn is_consistent(&self) -> bool {
         match self.condition {
             Condition::Running => self.is_served,
             Condition::Unknown => true,
@@ -45,7 +45,7 @@ impl RecordHome {
     }
 }
 
-/// A client of a service. It is served if it gets a byte after its first words.
+/// A client of a service. It counts as served if it receives a byte after it has sent `first_words`.
 pub struct GreetedClient<'a> {
     pub home: &'a Home,
     pub service: &'a str,
@@ -58,17 +58,19 @@ impl GreetedClient<'_> {
     pub fn agrees(&self, what: &str, wanted: impl Fn(&Sight) -> bool) -> Result<Sight> {
         let began = Instant::now();
         let mut last = String::new();
-        let look = || {
+        let poll = || {
             let sight = self.sight();
             last = format!("{sight:?}");
-            let agreed = sight.ok().filter(|sight| sight.is_true() && wanted(sight));
+            let agreed = sight.ok().filter(|sight| sight.is_consistent() && wanted(sight));
             if agreed.is_none() {
                 std::thread::sleep(Duration::from_millis(250));
             }
             Ok(agreed)
         };
-        let agreed = until(AGREE_WITHIN, &format!("the verdict on {what}"), look);
+
+        let agreed = until(AGREEMENT_TIMEOUT, &format!("the verdict on {what}"), poll);
         let sight = agreed.with_context(|| format!("the last was {last}"))?;
+
         println!(
             "{what}: the verdict agrees after {:.1} s: {}",
             began.elapsed().as_secs_f64(),
@@ -81,12 +83,13 @@ impl GreetedClient<'_> {
         let address = self.address;
         let first_words = self.first_words;
         let greeted = || {
-            let mut stream = TcpStream::connect_timeout(&address, GREETING_MAX)?;
-            stream.set_read_timeout(Some(GREETING_MAX))?;
+            let mut stream = TcpStream::connect_timeout(&address, GREETING_TIMEOUT)?;
+            stream.set_read_timeout(Some(GREETING_TIMEOUT))?;
             stream.write_all(first_words.as_bytes())?;
             stream.read_exact(&mut [0])
         };
         let is_served = self.home.lab.as_client(greeted)?.is_ok();
+
         let paths = self.home.lab.radiator(self.home.current_radiator())?.paths()?;
         let home: HomeStatus = client::call(&paths, request::Status)?;
         let line = home.services.iter().find(|line| line.name == self.service).context("the service")?;

@@ -13,13 +13,14 @@ use thermidor_lab::home::{Home, Status};
 use thermidor_lab::{Lab, Options, Radiator};
 
 pub const GUESTBOOK: &str = "guestbook";
-/// The port that it publishes.
+/// The port that the guestbook publishes.
 pub const GUESTBOOK_PORT: u16 = 8080;
-/// How long any step may take, s.
+
+/// How long any step may take.
 pub const APP_PATIENCE_S: u64 = 120;
-/// Short, because a radiator without power does not refuse a connection.
-const CONNECT_MAX: Duration = Duration::from_millis(250);
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+/// This timeout is short, because a radiator without power does not refuse a connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(250);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Options for a lab whose engines have the stand-ins.
 pub fn options_with_stand_ins() -> Result<Options> {
@@ -31,12 +32,12 @@ pub fn form_with_examples(test: &str, radiators: &[&str]) -> Result<Home> {
     form_with(test, radiators, &[], options_with_stand_ins()?)
 }
 
-/// The same with long leases, for a test that starts so many containers that it stalls the lab's processors.
+/// Like [`form_with_examples`], with long leases, for a test whose many containers stall the lab's processors.
 pub fn form_patient_with_examples(test: &str, radiators: &[&str]) -> Result<Home> {
     form_with(test, radiators, &["--slow=3"], options_with_stand_ins()?)
 }
 
-/// The same with usual leases, and with control groups of version 2 whatever this computer uses.
+/// Like [`form_with_examples`], with control groups of version 2 whatever this computer uses.
 pub fn form_with_cgroup_2(test: &str, radiators: &[&str]) -> Result<Home> {
     form_with(test, radiators, &[], Options { only_cgroup_2: true, ..options_with_stand_ins()? })
 }
@@ -45,6 +46,7 @@ fn form_with(test: &str, radiators: &[&str], init: &[&str], options: Options) ->
     let name = format!("{test}-{}", std::process::id());
     let home = Home::new(Lab::new(&name, radiators, options)?, radiators[0]);
     home.form_with(init)?;
+
     let examples = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/apps");
     output(Command::new("cp").args(["-r", examples]).arg(in_projects(&home, "")?))?;
     write_project_file(&home, "guestbook/.env", "DB_PASSWORD=warm\n")?;
@@ -120,6 +122,7 @@ pub fn move_app(home: &Home, app: &str, to: &str) -> Result<()> {
         if before.runs_on(app) == Some(to) {
             return Ok(());
         }
+
         home.run_here(&["move", app, to])?;
         let is_over = |s: &Status| s.runs_on(app).is_some_and(|on| on == to || epoch(s) > epoch(&before) + 1);
         if home.wait(APP_PATIENCE_S, &format!("{app} to run on {to}"), is_over)?.runs_on(app) == Some(to) {
@@ -147,21 +150,28 @@ pub fn docker_compose(machine: &Radiator, folder: &Path, args: &[&str]) -> Resul
     Ok(output(command.arg("--chdir").arg(folder).arg(program).args(args))?)
 }
 
-/// The body of the answer to a GET, or to a POST of this text. Any status but 200 is an error.
+/// Returns the body of the response to a GET, or to a POST of `posted`. Any status but 200 is an error.
 pub fn request_page(to: SocketAddr, path: &str, posted: Option<&str>) -> Result<String> {
     // A POST can't be repeated, so it gets more time: the floating address may be moving.
-    let patience = Duration::from_secs(APP_PATIENCE_S);
-    let (method, connect_max, limit) =
-        if posted.is_some() { ("POST", patience, patience) } else { ("GET", CONNECT_MAX, ANSWER_MAX) };
-    let mut stream = TcpStream::connect_timeout(&to, connect_max).with_context(|| format!("reach {to}"))?;
+    let post_timeout = Duration::from_secs(APP_PATIENCE_S);
+    let (method, connect_timeout, read_timeout) = if posted.is_some() {
+        ("POST", post_timeout, post_timeout)
+    } else {
+        ("GET", CONNECT_TIMEOUT, RESPONSE_TIMEOUT)
+    };
+
+    let mut stream =
+        TcpStream::connect_timeout(&to, connect_timeout).with_context(|| format!("reach {to}"))?;
     let body = posted.unwrap_or_default();
-    stream.set_read_timeout(Some(limit))?;
+    stream.set_read_timeout(Some(read_timeout))?;
     let request = format!("{method} {path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     stream.write_all(request.as_bytes())?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    let (head, body) = answer.split_once("\r\n\r\n").with_context(|| format!("{to} answers {answer:?}"))?;
-    ensure!(head.split(' ').nth(1) == Some("200"), "{to} answers {answer}");
+
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    let (head, body) =
+        response.split_once("\r\n\r\n").with_context(|| format!("{to} answers {response:?}"))?;
+    ensure!(head.split(' ').nth(1) == Some("200"), "{to} answers {response}");
     Ok(body.to_owned())
 }
 

@@ -20,14 +20,15 @@ pub const FRIENDS: [(&str, &str); 2] = [("alpes", "chalet"), ("plaine", "ferme")
 pub const NOTES: &str = "notes";
 /// The default terms of a friend.
 pub const DEFAULT_TERMS: &str = "lend: 64m";
-/// How long automatic actions may take. A friend that was away is contacted again after `RETRY`.
+
+/// How long automatic actions may take. A friend that was away is contacted again after `RETRY_DELAY`.
 pub const PATIENCE: Duration = Duration::from_secs(300);
 /// How long maison waits before it repeats a backup after a temporary failure.
-const RETRY: &str = "5s";
+const RETRY_DELAY: &str = "5s";
 /// The backup interval in tests that start backups by command.
 pub const LONG_INTERVAL: &str = "12h";
-/// How long one command may take, s: friends are slow here.
-const COMMAND_S: u64 = 240;
+/// How long one command may take. Friends are slow here.
+const COMMAND_TIMEOUT_S: u64 = 240;
 /// The exit code of `timeout` when it has ended a command.
 const TIMED_OUT: i32 = 124;
 
@@ -69,13 +70,13 @@ pub fn without_backups(yaml: &str) -> String {
     yaml.split_inclusive('\n').filter(|line| !line.trim_start().starts_with("backup: {")).collect()
 }
 
-fn maison_yaml(every: &str) -> String {
+fn maison_yaml(interval: &str) -> String {
     let radiators = radiators_yaml();
     let friends = FRIENDS.map(|(name, _)| name).join(", ");
     format!(
         "{radiators}services:\n  {NOTES}:\n    image: debian:trixie-slim\n    command: [ sleep, infinity ]\n    \
          volumes: [ \"{NOTES}:/data\" ]\n    stop_grace_period: 1s\n    \
-         backup: {{ every: {every}, to: [{friends}], drill: never, retry: {RETRY} }}\nvolumes: {{ {NOTES}: {{ size: 128m }} }}\n"
+         backup: {{ every: {interval}, to: [{friends}], drill: never, retry: {RETRY_DELAY} }}\nvolumes: {{ {NOTES}: {{ size: 128m }} }}\n"
     )
 }
 
@@ -100,13 +101,15 @@ impl FriendHomes {
         let home = form_maison(test, options)?;
         home.apply(&without_backups(&maison_yaml(LONG_INTERVAL)))?;
         wait_until_in_sync(&home, NOTES)?;
-        let it = Self::befriend(home)?;
-        it.home.apply(&maison_yaml(LONG_INTERVAL))?;
+
+        let homes = Self::befriend(home)?;
+        homes.home.apply(&maison_yaml(LONG_INTERVAL))?;
+
         for number in 1..=8 {
-            it.write(&number.to_string(), 1)?;
+            homes.write(&number.to_string(), 1)?;
         }
-        it.run_ok(&["backup", "run"])?;
-        Ok(it)
+        homes.run_ok(&["backup", "run"])?;
+        Ok(homes)
     }
 
     /// Founds the friends' homes in maison's lab, and makes them its friends.
@@ -117,12 +120,13 @@ impl FriendHomes {
             home.create_and_apply(friend, radiator, &yaml, "vault")?;
         }
         home.switch_to(MAISON[0]);
+
         let radiators = FRIENDS.map(|(friend, radiator)| (friend, vec![radiator]));
-        let it = Self { home, radiators: radiators.into() };
+        let homes = Self { home, radiators: radiators.into() };
         for (friend, _) in FRIENDS {
-            it.pair_with(friend)?;
+            homes.pair_with(friend)?;
         }
-        Ok(it)
+        Ok(homes)
     }
 
     /// Makes maison and a friend's home friends, and waits until the friend's vault accepts maison.
@@ -158,17 +162,20 @@ impl FriendHomes {
         let first = self.radiators_of(friend)?[0];
         self.home.lab.add(second)?.engine_ready()?;
         self.home.lab.add_witness(witness)?;
+
         self.home.switch_to(first);
         self.home.join(second, &[])?;
         self.home.start_units(second, true)?;
         self.home.join(witness, &["--witness"])?;
         self.home.start_units(witness, false)?;
+
         let both = [self.home.lab.radiator(first)?, self.home.lab.radiator(second)?];
         self.home.apply(&friend_yaml(friend, &both, DEFAULT_TERMS))?;
         let addresses = both.map(|radiator| radiator.address().to_string());
         self.home.wait(120, "the vault on both, and three voters", |s| {
             s.runs_on("vault") == Some(first) && s.voters() == 3 && s.in_sync(first) && s.in_sync(second)
         })?;
+
         self.home.switch_to(MAISON[0]);
         self.run_ok(&["friend", "readdress", friend, &addresses[0], &addresses[1]])?;
         self.radiators.insert(friend, vec![first, second]);
@@ -180,18 +187,19 @@ impl FriendHomes {
         let [first, second] = self.radiators_of(friend)? else { bail!("{friend} has one radiator") };
         let first = *first;
         let second = *second;
+
         self.home.switch_to(second);
-        let taken = self.home.wait(60, "the vault to fail over", |s| s.runs_on("vault") == Some(second));
+        let failover = self.home.wait(60, "the vault to fail over", |s| s.runs_on("vault") == Some(second));
         self.home.switch_to(MAISON[0]);
-        taken?;
+        failover?;
         self.radiators.insert(friend, vec![second, first]);
         Ok(())
     }
 
-    /// Calls `is` until it returns a value; errors are treated as "not yet".
-    pub fn wait_for<T>(&self, what: &str, mut is: impl FnMut() -> Result<Option<T>>) -> Result<T> {
+    /// Calls `check` until it returns a value; errors are treated as "not yet".
+    pub fn wait_for<T>(&self, what: &str, mut check: impl FnMut() -> Result<Option<T>>) -> Result<T> {
         let mut last = None;
-        let found = until(PATIENCE, what, || match is() {
+        let found = until(PATIENCE, what, || match check() {
             Ok(Some(value)) => Ok(Some(value)),
             not_yet => {
                 last = not_yet.err();
@@ -204,28 +212,29 @@ impl FriendHomes {
 
     /// Runs a command on maison's first radiator. An error if the command had to be killed after its time limit.
     pub fn run(&self, args: &[&str]) -> Result<CommandResult> {
-        self.say_on(MAISON[0], args)
+        self.run_on(MAISON[0], args)
     }
 
-    fn say_on(&self, radiator: &str, args: &[&str]) -> Result<CommandResult> {
-        let said = self.home.lab.radiator(radiator)?.thermidor(args, COMMAND_S)?;
+    fn run_on(&self, radiator: &str, args: &[&str]) -> Result<CommandResult> {
+        let output = self.home.lab.radiator(radiator)?.thermidor(args, COMMAND_TIMEOUT_S)?;
         let text =
-            format!("{}{}", String::from_utf8_lossy(&said.stdout), String::from_utf8_lossy(&said.stderr));
+            format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
         println!("  {radiator}# thermidor {}\n{}", args.join(" "), text.trim_end());
-        if said.status.code() == Some(TIMED_OUT) {
-            bail!("`thermidor {}` was not done in {COMMAND_S} s: {text}", args.join(" "));
+
+        if output.status.code() == Some(TIMED_OUT) {
+            bail!("`thermidor {}` was not done in {COMMAND_TIMEOUT_S} s: {text}", args.join(" "));
         }
-        Ok(CommandResult { done: said.status.success(), text })
+        Ok(CommandResult { done: output.status.success(), text })
     }
 
-    /// The same for a command that must succeed.
+    /// Like [`Self::run`], for a command that must succeed.
     pub fn run_ok(&self, args: &[&str]) -> Result<String> {
         let CommandResult { done, text } = self.run(args)?;
         ensure!(done, "`thermidor {}`: {text}", args.join(" "));
         Ok(text)
     }
 
-    /// The same for a command that must fail.
+    /// Like [`Self::run`], for a command that must fail.
     pub fn run_failing(&self, args: &[&str]) -> Result<String> {
         let CommandResult { done, text } = self.run(args)?;
         ensure!(!done, "`thermidor {}` was not refused: {text}", args.join(" "));
@@ -234,10 +243,10 @@ impl FriendHomes {
 
     /// The JSON output of a command on maison's first radiator.
     pub fn run_json(&self, args: &[&str]) -> Result<Value> {
-        let said = self.home.lab.radiator(MAISON[0])?.thermidor(args, 60)?;
-        let words = String::from_utf8_lossy(&said.stderr).into_owned();
-        serde_json::from_slice(&said.stdout)
-            .with_context(|| format!("`thermidor {}`: {words}", args.join(" ")))
+        let output = self.home.lab.radiator(MAISON[0])?.thermidor(args, 60)?;
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        serde_json::from_slice(&output.stdout)
+            .with_context(|| format!("`thermidor {}`: {stderr}", args.join(" ")))
     }
 
     /// The status of the notes' backups at a friend.
@@ -273,7 +282,7 @@ impl FriendHomes {
     /// Waits until a friend has received this many bytes of an unfinished upload.
     pub fn wait_for_upload(&self, friend: &str, bytes: u64) -> Result<u64> {
         self.wait_for(&format!("{bytes} bytes of an upload to {friend}"), || {
-            Ok(Some(self.unfinished_upload_bytes(friend)?).filter(|come| *come >= bytes))
+            Ok(Some(self.unfinished_upload_bytes(friend)?).filter(|received| *received >= bytes))
         })
     }
 
@@ -325,13 +334,13 @@ impl FriendHomes {
         self.in_service(NOTES, script)
     }
 
-    /// The same in the container of any service of maison.
+    /// Runs a shell script in the container of any service of maison.
     pub fn in_service(&self, service: &str, script: &str) -> Result<String> {
         let active = self.radiator_of(service)?;
         let container = format!("thermidor.maison.{service}");
-        let said =
+        let output =
             self.home.lab.radiator(&active)?.run("docker", &["exec", &container, "sh", "-ec", script])?;
-        Ok(said.trim().to_owned())
+        Ok(output.trim().to_owned())
     }
 
     /// Writes a file of random data, and syncs it to all replicas.
@@ -357,9 +366,9 @@ impl FriendHomes {
     }
 
     /// Changes the interval of the notes' backups.
-    pub fn set_backup_interval(&self, every: &str) -> Result<()> {
+    pub fn set_backup_interval(&self, interval: &str) -> Result<()> {
         let yaml = self.home.lab.radiator(MAISON[0])?.dir().join("home.yaml");
-        std::fs::write(&yaml, maison_yaml(every))?;
+        std::fs::write(&yaml, maison_yaml(interval))?;
         self.run_ok(&["apply", &yaml.to_string_lossy(), "--yes"]).map(drop)
     }
 
@@ -368,18 +377,21 @@ impl FriendHomes {
         let all = self.radiators_of(friend)?.iter().map(|name| self.home.lab.radiator(name));
         let all = all.collect::<Result<Vec<_>, _>>()?;
         let radiator = self.radiator(friend)?;
-        let read = || -> Result<usize> {
-            let log = self.say_on(radiator.name(), &["logs", "vault", "--tail", "1000"])?;
+
+        let count_reloads = || -> Result<usize> {
+            let log = self.run_on(radiator.name(), &["logs", "vault", "--tail", "1000"])?;
             ensure!(log.done, "{}", log.text);
             Ok(log.text.matches("the vault uses its new configuration").count())
         };
-        let before = read()?;
+        let before = count_reloads()?;
+
         let yaml = radiator.dir().join("home.yaml");
         std::fs::write(&yaml, friend_yaml(friend, &all, terms))?;
-        let said = self.say_on(radiator.name(), &["apply", &yaml.to_string_lossy(), "--yes"])?;
-        ensure!(said.done, "{}", said.text);
+        let output = self.run_on(radiator.name(), &["apply", &yaml.to_string_lossy(), "--yes"])?;
+        ensure!(output.done, "{}", output.text);
+
         self.wait_for(&format!("{friend}'s vault to use the terms `{terms}`"), || {
-            Ok((read()? > before).then_some(()))
+            Ok((count_reloads()? > before).then_some(()))
         })
     }
 }
@@ -390,6 +402,7 @@ pub fn check_packs(homes: &FriendHomes, friend: &str) -> Result<BTreeSet<String>
     let data = homes.packs(friend)?;
     let packs = files(&data)?;
     ensure!(!packs.is_empty(), "no packs in {}", data.display());
+
     let whole = packs.into_iter().map(|(path, _)| {
         let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
         let content = std::fs::read(&path).with_context(|| path.display().to_string())?;
@@ -412,8 +425,8 @@ pub fn files(dir: &Path) -> Result<Vec<(PathBuf, u64)>> {
         for entry in entries {
             let path = entry?.path();
             match path.symlink_metadata() {
-                Ok(about) if about.is_dir() => folders.push(path),
-                Ok(about) if about.is_file() => found.push((path, about.len())),
+                Ok(metadata) if metadata.is_dir() => folders.push(path),
+                Ok(metadata) if metadata.is_file() => found.push((path, metadata.len())),
                 Ok(_) => {}
                 Err(e) if e.kind() == std::io::ErrorKind::NotFound => {}
                 Err(e) => return Err(e).with_context(|| path.display().to_string()),

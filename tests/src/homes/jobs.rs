@@ -21,15 +21,17 @@ pub fn set_cold(home: &Home, radiator: &str, is_cold: bool) -> Result<()> {
     home.run_on(radiator, &["target", radiator, if is_cold { "20" } else { "10" }]).map(drop)
 }
 
-/// `more` are further lines for `services:` and `volumes:`.
+/// Forms a home that runs jobs. `more` returns further lines for `services:` and `volumes:`.
 pub fn form_with_jobs(test: &str, radiators: &[&str], more: impl Fn(&Home) -> [String; 2]) -> Result<Home> {
     let home = Home::new(crate::lab(test, radiators, &home_images())?, radiators[0]);
     home.form()?;
+
     let rooms = radiators.iter().map(|name| hall(name)).collect::<String>();
     let [services, volumes] = more(&home);
     home.apply(&format!(
         "home: maison\nradiators:\n{rooms}services:\n{JOBS_SERVICE}{services}volumes:\n{JOBS_VOLUME}{volumes}"
     ))?;
+
     home.make_small_image()?;
     home.wait(120, "jobs to run", |s| {
         s.runs_on("jobs").is_some() && radiators.iter().all(|it| s.in_sync(it))
@@ -43,7 +45,7 @@ pub fn group_of_sandboxes(radiator: &Radiator) -> Result<Cgroup> {
     Ok(cgroup_of(radiator.pids_where(is_worker).pop().context("no sandbox runs")?)?)
 }
 
-/// Waits until a group has used less than 0.05 cores for two seconds; returns when those began.
+/// Waits until a group has used less than 0.05 cores for two seconds. Returns when these seconds began.
 pub fn wait_until_slow(group: &Cgroup) -> Result<std::time::Instant> {
     let mut samples = Vec::new();
     Ok(until(Duration::from_secs(60), "the tasks to slow down", || {

@@ -20,14 +20,14 @@ pub const MAIL_VOLUME: &str = "  mail: { size: 256m }\n";
 /// The account of [`MAIL_SERVICE`].
 pub const USER: &str = "marie@maison.example";
 pub const PASSWORD: &str = "lavande-et-thym-7";
-/// How long the clients run at most, s.
+/// How long the clients run at most.
 const LIMIT_S: &str = "900";
 
 /// What clients noticed.
 #[derive(Debug)]
 pub struct ClientsReport {
     pub messages: usize,
-    /// Longest time in which no message was accepted, ms.
+    /// The longest time in which no message was accepted.
     pub longest_pause_ms: u64,
 }
 
@@ -43,13 +43,14 @@ pub fn set_password(home: &Home) -> Result<()> {
 }
 
 impl MailClients {
-    /// Starts it once a first message was accepted.
+    /// Starts the sender, once a first message was accepted.
     pub fn start_sender(lab: &Lab) -> Result<Self> {
         let start = |args: &[&str]| ClientProcess::start(lab, &[args, &["--limit-s", LIMIT_S]].concat(), &[]);
         let smtp = format!("{}:25", lab.floating());
         let send = |more: &[&str]| {
             start(&[&["smtp", "--to", &smtp, "--rcpt", USER, "--parallel", "1"], more].concat())
         };
+
         let first: DeliveryReport = send(&["--prefix", "first", "--count", "1"])?.report()?;
         ensure!(first.acknowledged.len() == 1, "mail is not accepted: {first:?}");
 
@@ -60,7 +61,7 @@ impl MailClients {
         Ok(Self { sender })
     }
 
-    /// Stops it, and looks for every accepted message in the mailbox.
+    /// Stops the sender, and looks for every accepted message in the mailbox.
     pub fn stop(self, lab: &Lab) -> Result<ClientsReport> {
         let sent: DeliveryReport = self.sender.stop()?;
         ensure!(sent.refused.is_empty(), "messages were refused: {:?}", sent.refused);
@@ -74,6 +75,7 @@ impl MailClients {
 fn missing(lab: &Lab, names: &[String]) -> Result<usize> {
     let ids: Vec<String> = names.iter().map(|name| message_id(name)).collect();
     let args = ["imap", "--to", &format!("{}:993", lab.floating()), "--user", USER];
+
     let mut missing = None;
     let delivered = until(Duration::from_secs(60), "every message", || {
         let present: Vec<String> =

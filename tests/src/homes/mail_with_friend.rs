@@ -33,12 +33,13 @@ pub fn alpes_yaml(home: &Home) -> Result<String> {
     ))
 }
 
-/// The radiators are salon, and perhaps neuf.
+/// Forms the home and its friend. The radiators are salon, and perhaps neuf.
 pub fn form(test: &str, radiators: &[&str]) -> Result<Home> {
     let lab = Lab::new(&format!("{test}-{}", std::process::id()), &MACHINES, options(&home_images())?)?;
     lab.engines_ready()?;
     let mut home = Home::new(lab, "salon");
     let alpes = alpes_yaml(&home)?;
+
     home.init("maison", "salon", &[])?;
     set_password(&home)?;
     for name in &radiators[1..] {
@@ -46,32 +47,34 @@ pub fn form(test: &str, radiators: &[&str]) -> Result<Home> {
         home.start_units(name, true)?;
     }
     home.apply(&without_backups(&yaml(radiators)))?;
+
     home.create_and_apply("alpes", "chalet", &alpes, "vault")?;
     pair_homes(&mut home)?;
     home.apply(&yaml(radiators))?;
     Ok(home)
 }
 
-/// Runs a command, and returns what it has said to the person.
+/// Runs a command that must succeed, and returns its standard error.
 pub fn said_by(home: &Home, args: &[&str]) -> Result<String> {
-    let ran = home.lab.radiator(home.current_radiator())?.thermidor(args, PATIENCE.as_secs())?;
-    let said = String::from_utf8_lossy(&ran.stderr).into_owned();
-    println!("  thermidor {}\n{said}", args.join(" "));
-    ensure!(ran.status.success(), "{said}");
-    Ok(said)
+    let output = home.lab.radiator(home.current_radiator())?.thermidor(args, PATIENCE.as_secs())?;
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    println!("  thermidor {}\n{stderr}", args.join(" "));
+    ensure!(output.status.success(), "{stderr}");
+    Ok(stderr)
 }
 
 pub fn server(home: &Home) -> Result<SocketAddr> {
     Ok((home.lab.radiator(home.current_radiator())?.address(), 993).into())
 }
 
-/// The answers to these commands, once mail lets the account in.
+/// Returns the responses to these commands, once the account can log in.
 pub fn imap(home: &Home, commands: &[&str]) -> Result<String> {
     let server = server(home)?;
     let mut session = until(PATIENCE, "a login", || {
         std::thread::sleep(Duration::from_millis(300));
         Ok(home.lab.as_client(|| Imap::open(server, USER, PASSWORD))?.ok())
     })?;
+
     let ask = |command: &&str| session.ask(command).map_err(|e| anyhow::anyhow!("{command}: {e:?}"));
     Ok(commands.iter().map(ask).collect::<Result<Vec<_>>>()?.concat().join("\n"))
 }

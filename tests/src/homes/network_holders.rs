@@ -5,7 +5,7 @@ use anyhow::{Result, ensure};
 use jiff::Timestamp;
 use thermidor_lab::{Lab, Radiator};
 
-/// Every container on the other radiators has a running holder that it has not used yet. There must be one.
+/// Waits until each standby has containers with holders, and each holder is running and has not been used yet.
 pub fn wait_for_holders(lab: &Lab, radiators: &[&str], active: &str) -> Result<()> {
     for name in radiators.iter().filter(|name| **name != active) {
         eventually("a standby's network holders", || check(lab.radiator(name)?))?;
@@ -19,6 +19,7 @@ fn check(radiator: &Radiator) -> Result<()> {
             radiator.run("docker", &["inspect", "-f", "{{.State.Running}} {{.State.StartedAt}}", id])?;
         Ok(state.trim().trim_start_matches(&format!("{is_running} ")).parse()?)
     };
+
     let format = r#"{{.ID}} {{.Label "thermidor.held-by"}}"#;
     let held = radiator
         .run("docker", &["ps", "--all", "--filter", "label=thermidor.held-by", "--format", format])?;

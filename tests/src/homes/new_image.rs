@@ -21,7 +21,7 @@ use thermidor_services::docker::ImageSource;
 use thermidor_services::recipe::mail::mail_image;
 
 const RADIATORS: [&str; 3] = ["salon", "bureau", "cave"];
-/// Those that may run mail.
+/// The radiators that may run mail.
 const PLACES: [&str; 2] = ["salon", "bureau"];
 const CONTAINER: &str = "thermidor.maison.mail";
 
@@ -59,6 +59,7 @@ pub fn upgrade_without_mirror(test: &str, old: &Path, images: &[Image], units: &
     let home = Home::new(lab, RADIATORS[0]);
     home.form()?;
     set_password(&home)?;
+
     let radiators = RADIATORS.map(|name| format!("  {name}: {{ heats: room, power: 250 }}\n")).concat();
     home.apply(&format!(
         "home: maison\naddress: {}/24\nradiators:\n{radiators}services:\n{MAIL_SERVICE}    \
@@ -76,20 +77,23 @@ pub fn upgrade_without_mirror(test: &str, old: &Path, images: &[Image], units: &
         }
     }
     wait_until_both_are_ready(&home)?;
+
     let clients = MailClients::start_sender(&home.lab)?;
     the_home_warns_of_the_missing_image(&home)?;
     let standby = the_old_container_stands_in(&home)?;
+
     let active = wait_until_both_are_ready(&home)?;
     let previous = inspect(&home, &active, "{{.Image}}")?;
     one_radiator_gets_a_broken_image_and_hands_it_on(&home, &standby, &image)?;
     mail_returns_to_its_previous_image(&home, &active, &previous)?;
+
     let report = clients.stop(&home.lab)?;
     ensure!(report.messages > 0, "{report:?}");
     the_next_daemon_keeps_the_previous_image(&home, &active)?;
     an_update_brings_a_sound_image(&home, &standby, &image)
 }
 
-/// Returns the radiator that runs mail.
+/// Waits until mail runs and is ready on its standby. Returns the radiator that runs mail.
 fn wait_until_both_are_ready(home: &Home) -> Result<String> {
     let paths = home.lab.radiator(home.current_radiator())?.paths()?;
     let are_ready = || {
@@ -113,7 +117,7 @@ fn the_home_warns_of_the_missing_image(home: &Home) -> Result<()> {
     Ok(())
 }
 
-/// Returns the radiator that stands by afterwards.
+/// Moves mail to its standby, which has only the old container. Returns the radiator that stands by afterwards.
 fn the_old_container_stands_in(home: &Home) -> Result<String> {
     let active = wait_until_both_are_ready(home)?;
     let standby = PLACES.into_iter().find(|name| *name != active).context("a standby")?;
@@ -126,10 +130,10 @@ fn inspect(home: &Home, radiator: &str, field: &str) -> Result<String> {
     Ok(home.lab.radiator(radiator)?.run("docker", &["inspect", "-f", field, CONTAINER])?.trim().to_owned())
 }
 
-fn wait_until(home: &Home, what: &str, is_so: impl Fn() -> bool) -> Result<()> {
+fn wait_until(home: &Home, what: &str, condition: impl Fn() -> bool) -> Result<()> {
     let waited = until(Duration::from_secs(600), what, || {
         std::thread::sleep(Duration::from_secs(1));
-        Ok(is_so().then_some(()))
+        Ok(condition().then_some(()))
     });
     waited.with_context(|| format!("{:?}\n{:?}", home.status(), home.run_here(&["events"])))
 }
@@ -152,13 +156,14 @@ fn wait_until_healthy(home: &Home, is_warned: bool) -> Result<()> {
     })
 }
 
-/// As if its build had succeeded. That image accepts and delivers mail, but nobody can read it.
+/// Gives `first` an image as if its build had succeeded. That image accepts and delivers mail, but nobody can read it.
 fn one_radiator_gets_a_broken_image_and_hands_it_on(home: &Home, first: &str, image: &str) -> Result<()> {
     let first = home.lab.radiator(first)?;
     first.run("docker", &["create", "--name", "broken", &mail_image().reference()])?;
     first.run("docker", &["cp", "-L", "/bin/false", "broken:/usr/lib/dovecot/imap"])?;
     first.run("docker", &["commit", "broken", image])?;
     first.run("docker", &["rm", "broken"])?;
+
     wait_until_both_have(home, image)?;
     home.wait(120, "the warning to end", |s| keeps_previous_image(s).is_none())?;
     Ok(())
@@ -172,6 +177,7 @@ fn mail_returns_to_its_previous_image(home: &Home, active: &str, previous: &str)
         logs.is_ok_and(|logs| logs.lines().any(is_delivery))
     })?;
     ensure!(inspect(home, active, "{{.Image}}")? != previous, "the broken image has accepted no mail");
+
     wait_until_healthy(home, true)?;
     ensure!(inspect(home, active, "{{.Image}}")? == previous, "{:?}", home.status());
     wait_until(home, "an event that says how to try again", || {
@@ -184,6 +190,7 @@ fn the_next_daemon_keeps_the_previous_image(home: &Home, active: &str) -> Result
     let container = inspect(home, active, "{{.Id}}")?;
     radiator.unit("run", |unit| unit.down())??;
     radiator.unit("run", |unit| unit.up())?;
+
     // The leader has the last daemon's report until the next one has sent its own.
     std::thread::sleep(Duration::from_secs(10));
     wait_until_both_are_ready(home)?;
@@ -192,11 +199,12 @@ fn the_next_daemon_keeps_the_previous_image(home: &Home, active: &str) -> Result
     Ok(())
 }
 
-/// What `thermidor update mail` asks for, with a version that needs no build.
+/// Sends the request of `thermidor update mail`, with a version that needs no build.
 fn an_update_brings_a_sound_image(home: &Home, first: &str, image: &str) -> Result<()> {
     let first = home.lab.radiator(first)?;
     let rebuilt = format!("{image}-7");
     first.run("docker", &["tag", &mail_image().reference(), &rebuilt])?;
+
     let change = VersionChange { image: image.to_owned(), old: None, new: "7".into() };
     let wish =
         UpdateOptions { changes: [(WHOLE_SERVICE.to_owned(), change)].into(), wait_s: 1, timeout_s: 300 };
@@ -206,6 +214,7 @@ fn an_update_brings_a_sound_image(home: &Home, first: &str, image: &str) -> Resu
     wait_until(home, "the update to be over", || {
         client::call(&paths, request::State).is_ok_and(|state| state.open_update(&service).is_none())
     })?;
+
     wait_until_both_have(home, &rebuilt)?;
     wait_until_both_are_ready(home)?;
     wait_until_healthy(home, false)?;

@@ -20,14 +20,15 @@ use thermidor_machine::upgrade::record::{self, SwitchRecord};
 pub const RADIATORS: [&str; 3] = ["salon", "bureau", "ballon"];
 pub const WITNESS: &str = "router";
 const VERBS: [&str; 4] = ["run", "guard", "ingress", "volume-process"];
-/// How long an upgrade may take, s.
-const UPGRADE_S: u64 = 900;
+
+/// How long an upgrade may take.
+const UPGRADE_TIMEOUT_S: u64 = 900;
 
 /// How long the members may take to reach a phase by themselves.
-const PHASE_MAX: Duration = Duration::from_secs(300);
+const PHASE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Mounts the overlays, whose changes are in the folder `$system`.
-const MOUNT: &str = r#"for folder in usr etc var; do
+const MOUNT_SCRIPT: &str = r#"for folder in usr etc var; do
   mkdir -p "$system/$folder/upper" "$system/$folder/work"
   mount -t overlay -o "lowerdir=/$folder,upperdir=$system/$folder/upper,workdir=$system/$folder/work" overlay "/$folder"
 done"#;
@@ -72,11 +73,12 @@ impl PackagedHome {
         Self::form_from(test, None, &home_images())
     }
 
-    /// The same with the package `first`, if there is one, and with these images.
+    /// Like [`Self::form`], with the package `first`, if there is one, and with these images.
     pub fn form_from(test: &str, first: Option<&Path>, images: &[Image]) -> Result<Self> {
         let options = options(images)?;
         let program = options.binary.clone();
         let lab = Lab::new(&format!("{test}-{}", std::process::id()), &RADIATORS, options)?;
+
         let packages = lab.dir().join("packages");
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("packages.sh");
         output(Command::new(script).arg(program).arg(&packages))?;
@@ -93,7 +95,8 @@ impl PackagedHome {
 
     fn install_first_package(&self, machine: &str) -> Result<()> {
         let machine = self.home.lab.radiator(machine)?;
-        machine.run_at_each_boot(format!("system={}\n{MOUNT}", machine.dir().join("system").display()))?;
+        machine
+            .run_at_each_boot(format!("system={}\n{MOUNT_SCRIPT}", machine.dir().join("system").display()))?;
         let install = r#"rm -rf /var/lib/apt/lists/*; dpkg --install "$1""#;
         machine.run("sh", &["-ec", install, "sh", &self.first])?;
         machine.install(Path::new("/usr/bin/thermidor"));
@@ -114,9 +117,9 @@ impl PackagedHome {
         self.home.wait(120, &format!("{member} to be on"), is_on).map(drop)
     }
 
-    /// Waits until `status` has a warning with these words.
-    pub fn wait_for_warning(&self, words: &str) -> Result<()> {
-        self.home.wait(120, words, |s| s.warnings.iter().any(|warning| warning.contains(words))).map(drop)
+    /// Waits until `status` has a warning that contains `text`.
+    pub fn wait_for_warning(&self, text: &str) -> Result<()> {
+        self.home.wait(120, text, |s| s.warnings.iter().any(|warning| warning.contains(text))).map(drop)
     }
 
     /// Runs `apt-mark hold` or `unhold` on a member.
@@ -151,10 +154,10 @@ impl PackagedHome {
     /// Runs `thermidor upgrade`, and returns whether it succeeded and everything that it printed.
     pub fn upgrade(&self, args: &[&str]) -> Result<(bool, String)> {
         let radiator = self.home.lab.radiator(self.home.current_radiator())?;
-        let done = radiator.thermidor(&[&["upgrade", "--yes"], args].concat(), UPGRADE_S)?;
-        let text = String::from_utf8([done.stdout, done.stderr].concat())?;
+        let output = radiator.thermidor(&[&["upgrade", "--yes"], args].concat(), UPGRADE_TIMEOUT_S)?;
+        let text = String::from_utf8([output.stdout, output.stderr].concat())?;
         println!("  # thermidor upgrade {}\n{text}", args.join(" "));
-        Ok((done.status.success(), text))
+        Ok((output.status.success(), text))
     }
 
     /// Installs a package on one radiator, as a person does.
@@ -179,11 +182,11 @@ impl PackagedHome {
     }
 
     /// Waits until a radiator's switcher has reached a phase, and returns that.
-    pub fn wait_for_phase(&self, radiator: &str, is_it: impl Fn(&Phase) -> bool) -> Result<Phase> {
+    pub fn wait_for_phase(&self, radiator: &str, wanted: impl Fn(&Phase) -> bool) -> Result<Phase> {
         let data = self.home.lab.radiator(radiator)?.dir().join("data");
         let paths = Paths { run: data.clone(), data };
         let phase = || SwitchRecord::read(&paths).ok().flatten().map(|record| record.progress.phase);
-        let reached = until(PHASE_MAX, &format!("a phase on {radiator}"), || Ok(phase().filter(&is_it)));
+        let reached = until(PHASE_TIMEOUT, &format!("a phase on {radiator}"), || Ok(phase().filter(&wanted)));
         reached.with_context(|| std::fs::read_to_string(record::log(&paths)).unwrap_or_default())
     }
 
@@ -227,12 +230,13 @@ impl PackagedHome {
         Ok(())
     }
 
-    /// The other radiators must first end the switch alone.
+    /// Restores the power of these radiators, once the others have ended the switch alone.
     fn restore_power(&self, radiators: &[&str]) -> Result<()> {
         if radiators.len() < RADIATORS.len() {
             self.wait_for_phase(self.home.current_radiator(), Phase::is_over)?;
             self.home.wait(120, "mail to run without that radiator", |s| s.runs_on("mail").is_some())?;
         }
+
         radiators.iter().try_for_each(|radiator| self.power_on(radiator))?;
         for radiator in RADIATORS {
             self.wait_for_phase(radiator, Phase::is_over)?;
@@ -245,9 +249,9 @@ impl PackagedHome {
     }
 
     /// Does something while mail arrives, and checks that no accepted message is lost.
-    pub fn under_mail(&self, act: impl FnOnce() -> Result<()>) -> Result<ClientsReport> {
+    pub fn under_mail(&self, action: impl FnOnce() -> Result<()>) -> Result<ClientsReport> {
         let clients = MailClients::start_sender(&self.home.lab)?;
-        act()?;
+        action()?;
         clients.stop(&self.home.lab)
     }
 }

@@ -14,7 +14,7 @@ pub const PORT: u16 = 7472;
 #[derive(Clone)]
 pub struct PageClient<'h> {
     home: &'h Home,
-    /// Such as `https://maison.local:7472`.
+    /// The page's origin, such as `https://maison.local:7472`.
     pub origin: String,
     arguments: Vec<String>,
 }
@@ -52,10 +52,11 @@ impl<'h> PageClient<'h> {
         Self { home, origin: format!("http://{at}:{PORT}"), arguments: Vec::new() }
     }
 
-    /// It trusts only the home's root.
+    /// Returns an HTTPS client that trusts only the home's root certificate.
     pub fn secure(home: &'h Home, at: Ipv4Addr) -> Result<Self> {
         let root = home.lab.dir().join("page-root.crt");
         std::fs::write(&root, Self::plain(home, at).get("/root.crt")?.body)?;
+
         let arguments =
             ["--resolve", &format!("maison.local:{PORT}:{at}"), "--cacert", &root.to_string_lossy()];
         Ok(Self {
@@ -77,9 +78,9 @@ impl<'h> PageClient<'h> {
 
     /// Presses the button of a link, and returns the device's token.
     pub fn token_of(&self, link_path: &str) -> Result<String> {
-        let answer = self.form(link_path, &[])?;
-        ensure!(answer.status == 204 && answer.header("set-cookie").is_none(), "{answer:?}");
-        Ok(answer.header("x-login").context("no token")?.to_owned())
+        let response = self.form(link_path, &[])?;
+        ensure!(response.status == 204 && response.header("set-cookie").is_none(), "{response:?}");
+        Ok(response.header("x-login").context("no token")?.to_owned())
     }
 
     pub fn logged_in(&self, link_path: &str) -> Result<Self> {
@@ -94,19 +95,22 @@ impl<'h> PageClient<'h> {
         curl
     }
 
-    /// Waits while the page says that it is asked too often. Of a stream it takes the head.
+    /// Sends a request, and repeats it while the page limits the rate. Of a stream, only the beginning is read.
     pub fn send(&self, method: &str, path: &str, more: &[&str]) -> Result<PageAnswer> {
         loop {
             let mut curl = self.curl(path);
             let limit_s = if path.contains("stream") { "2" } else { "60" };
-            let done = curl.args(["-i", "--compressed", "-m", limit_s, "-X", method]).args(more).output()?;
-            let text = String::from_utf8_lossy(&done.stdout);
-            let failed = || format!("{method} {path}: {}", String::from_utf8_lossy(&done.stderr));
+            let output =
+                curl.args(["-i", "--compressed", "-m", limit_s, "-X", method]).args(more).output()?;
+
+            let text = String::from_utf8_lossy(&output.stdout);
+            let failed = || format!("{method} {path}: {}", String::from_utf8_lossy(&output.stderr));
             let (head, body) = text.split_once("\r\n\r\n").with_context(failed)?;
             let status = head.split(' ').nth(1).context("no status")?.parse()?;
-            let answer = PageAnswer { status, head: head.to_owned(), body: body.to_owned() };
-            if answer.header("retry-after").is_none() {
-                return Ok(answer);
+            let response = PageAnswer { status, head: head.to_owned(), body: body.to_owned() };
+
+            if response.header("retry-after").is_none() {
+                return Ok(response);
             }
             std::thread::sleep(Duration::from_secs(1));
         }
@@ -116,7 +120,7 @@ impl<'h> PageClient<'h> {
         self.send("GET", path, &[])
     }
 
-    /// As a browser sends it from the page itself.
+    /// Posts a form as a browser does from the page itself.
     pub fn form(&self, path: &str, fields: &[(&str, &str)]) -> Result<PageAnswer> {
         let pairs: Vec<String> = fields.iter().map(|(name, value)| format!("{name}={value}")).collect();
         let origin = format!("Origin: {}", self.origin);

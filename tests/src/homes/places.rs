@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use thermidor_lab::Radiator;
 use thermidor_lab::home::Home;
 
-/// It has characters that a URL, YAML or a shell would take for their own.
+/// A password with characters that are special in a URL, in YAML or in a shell.
 pub const LOGIN_PASSWORD: &str = "s@same: $ouvre/toi#1";
 
 pub fn shell(machine: &Radiator, script: &str) -> Result<String> {
@@ -18,15 +18,15 @@ pub fn shell(machine: &Radiator, script: &str) -> Result<String> {
 pub fn typed(machine: &Radiator, args: &[&str], input: &str) -> Result<(bool, String)> {
     let file = machine.dir().join("typed");
     fs::write(&file, input)?;
-    let ran = machine.thermidor_command(args, 600)?.stdin(File::open(file)?).output()?;
-    let said = String::from_utf8_lossy(&[ran.stderr, ran.stdout].concat()).into_owned();
-    println!("  {}# thermidor {}\n{said}", machine.name(), args.join(" "));
-    Ok((ran.status.success(), said))
+    let output = machine.thermidor_command(args, 600)?.stdin(File::open(file)?).output()?;
+    let printed = String::from_utf8_lossy(&[output.stderr, output.stdout].concat()).into_owned();
+    println!("  {}# thermidor {}\n{printed}", machine.name(), args.join(" "));
+    Ok((output.status.success(), printed))
 }
 
-/// Fails unless a command has ended in this way, and has said these words.
-pub fn expect((has_succeeded, said): (bool, String), succeeds: bool, words: &str) -> Result<()> {
-    ensure!(has_succeeded == succeeds && said.contains(words), "expected `{words}`: {said}");
+/// Fails unless a command has ended as `succeeds` says, and has printed `text`.
+pub fn expect((has_succeeded, printed): (bool, String), succeeds: bool, text: &str) -> Result<()> {
+    ensure!(has_succeeded == succeeds && printed.contains(text), "expected `{text}`: {printed}");
     Ok(())
 }
 
@@ -58,16 +58,18 @@ pub fn recover(home: &mut Home, words: &str, from: &str, input: &str) -> Result<
         &listen,
         "--others-are-unplugged",
     ];
-    let (has_succeeded, said) = typed(home.lab.radiator("neuf")?, &args, input)?;
-    ensure!(has_succeeded, "{said}");
+    let (has_succeeded, printed) = typed(home.lab.radiator("neuf")?, &args, input)?;
+    ensure!(has_succeeded, "{printed}");
+
     home.switch_to("neuf");
     home.start_units("neuf", true)?;
-    Ok(said)
+    Ok(printed)
 }
 
 /// Reads a whole repository with stock restic. `at` is the argument of `backup password`.
 pub fn check_with_restic(machine: &Radiator, words: &str, at: &str, repository: &str) -> Result<()> {
     let password = machine.thermidor(&["backup", "password", at, "--kit", words, "--yes"], 60)?.stdout;
+
     let mut restic = machine.command("restic")?;
     restic.env("RESTIC_PASSWORD", String::from_utf8(password)?.trim());
     restic.envs([
@@ -97,7 +99,7 @@ impl UsbDisk {
         Ok(Self(image))
     }
 
-    /// Where the kernel lacks exFAT, Debian's driver for FUSE stands in.
+    /// Mounts the disk on a machine. Where the kernel lacks exFAT, Debian's driver for FUSE stands in.
     pub fn plug(&self, machine: &Radiator, at: &str) -> Result<()> {
         let image = self.0.display();
         let script = format!(
@@ -114,9 +116,9 @@ impl UsbDisk {
 pub enum BackupServer {
     Sftp,
     S3,
-    /// Append-only, with a folder for each user.
+    /// An append-only rest-server, with a folder for each user.
     Rest,
-    /// The same with TLS. It gets a new certificate at each start.
+    /// The same server with TLS. It gets a new certificate at each start.
     SelfSignedRest,
 }
 
@@ -127,8 +129,8 @@ pub fn certify_anew(machine: &Radiator) -> Result<()> {
 }
 
 impl BackupServer {
-    /// Starts it for the user marie, with its files in `folder`, and returns the address of the place. Its process id is
-    /// in `/run/server.pid`, and marie's key for SSH in `/run/marie`.
+    /// Starts the server for the user marie, with its files in `folder`, and returns the address of the place. Its
+    /// process id is in `/run/server.pid`, and marie's key for SSH in `/run/marie`.
     pub fn start(self, nas: &Radiator, folder: &str) -> Result<String> {
         let host = nas.address();
         let (scheme, tls) = if self == Self::SelfSignedRest {
@@ -137,6 +139,7 @@ impl BackupServer {
         } else {
             ("http", "")
         };
+
         let (prepare, program, args, address) = match self {
             Self::Sftp => (
                 format!(
@@ -168,10 +171,12 @@ impl BackupServer {
                 format!("rest:{scheme}://marie@{host}:8000/marie"),
             ),
         };
+
         let is_ready = match self {
             Self::S3 => "curl -sf --noproxy '*' http://127.0.0.1:8000/minio/health/cluster",
             Self::Sftp | Self::Rest | Self::SelfSignedRest => "ss -Hltn sport 8000 | grep -q .",
         };
+
         let program = pinned_program(program)?;
         let log = nas.dir().join("logs/server.log");
         let script = format!(

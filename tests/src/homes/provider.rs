@@ -17,8 +17,8 @@ pub const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/mail");
 /// The key in `knot.conf`.
 pub const DNS_KEY: &str = "b25seSB0aGUgbGFiIGtub3dzIHRoaXMga2V5LCBvay4=";
 const PASSWORD_AGAIN: &str = "The same password again: ";
-/// How long a command, or a step of the client, may take, s.
-const COMMAND_S: u64 = 240;
+/// How long a command, or a step of the client, may take.
+const COMMAND_TIMEOUT_S: u64 = 240;
 
 pub struct ProviderHome {
     pub home: Home,
@@ -31,12 +31,12 @@ impl ProviderHome {
         Self::form_on(test, Options { disk_mib, ..crate::options(&home_images())? }, &[])
     }
 
-    /// The same with long leases, for steps that ask only once: a stall of a second would restart mail under them.
+    /// Like [`Self::form`], with long leases, for steps without retries: a stall of a second would restart mail.
     pub fn form_patient(test: &str) -> Result<Self> {
         Self::form_on(test, crate::options(&home_images())?, &["--slow", "4"])
     }
 
-    /// The same with clocks that [`Self::set_clocks`] can set.
+    /// Like [`Self::form_patient`], with clocks that [`Self::set_clocks`] can set.
     pub fn form_with_clocks(test: &str) -> Result<Self> {
         Self::form_on(test, Options { own_clocks: true, ..crate::options(&home_images())? }, &["--slow", "4"])
     }
@@ -47,12 +47,14 @@ impl ProviderHome {
         let friend = switch::address(lab.radiator(RADIATORS[2])?.port() + 1);
         let forwarded = [lab.floating(), friend].map(|address| address.to_string());
         output(lab.client(&format!("{FILES}/internet.sh")).args(forwarded).args(lab.clock_library()))?;
-        let it = Self { home: Home::new(lab, RADIATORS[0]) };
-        it.home.form_with(init)?;
+
+        let provider = Self { home: Home::new(lab, RADIATORS[0]) };
+        provider.home.form_with(init)?;
+
         let radiators = RADIATORS.map(|name| format!("  {name}: {{ heats: room, power: 250 }}\n")).concat();
-        let address = it.home.lab.floating();
-        it.begin_file(&format!("home: maison\naddress: {address}/24\nradiators:\n{radiators}"), "")?;
-        Ok(it)
+        let address = provider.home.lab.floating();
+        provider.begin_file(&format!("home: maison\naddress: {address}/24\nradiators:\n{radiators}"), "")?;
+        Ok(provider)
     }
 
     /// Sets the clocks of the radiators that have power, and of the name server, so far ahead.
@@ -93,7 +95,7 @@ impl ProviderHome {
         self.run(&[&what[..], &dns[..], more].concat(), "")
     }
 
-    /// The same at a terminal, with answers in place of the flags and secrets.
+    /// Like [`Self::set_up`], at a terminal, with answers in place of the flags and secrets.
     pub fn set_up_at_terminal(&self, domain: &str) -> Result<()> {
         let file = self.file("home.yaml")?.display().to_string();
         let password = password_of("marie");
@@ -110,6 +112,7 @@ impl ProviderHome {
             (PASSWORD_AGAIN, password.as_str()),
             ("Apply? [y/N] ", "y"),
         ];
+
         let setup = ["mail", "setup", domain, "--file", &file, "--no-relay"];
         self.run_at_terminal(&setup, &dialogue, &[DNS_KEY, &password])
     }
@@ -129,10 +132,12 @@ impl ProviderHome {
     pub fn run_at_terminal(&self, args: &[&str], dialogue: &[(&str, &str)], secrets: &[&str]) -> Result<()> {
         let radiator = self.home.lab.radiator(self.home.current_radiator())?;
         println!("  {}# thermidor {}", radiator.name(), args.join(" "));
-        let command = radiator.thermidor_command(args, COMMAND_S)?;
+        let command = radiator.thermidor_command(args, COMMAND_TIMEOUT_S)?;
+
         let mut terminal = Command::new("/usr/bin/python3");
         terminal.arg(format!("{FILES}/terminal.py")).arg(command.get_program()).args(command.get_args());
         terminal.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
+
         let lines: Vec<String> =
             dialogue.iter().map(|(question, answer)| format!("{question}\t{answer}")).collect();
         let shown = finish(&mut terminal, &lines.join("\n"))?;
@@ -161,11 +166,11 @@ impl ProviderHome {
         self.edit("\n      domain: ", &format!("\n      {line}\n      domain: "))
     }
 
-    /// Runs a command with a line on its standard input. Prints and returns all that it says.
+    /// Runs a command with a line on its standard input. Prints and returns all of its output.
     pub fn run(&self, args: &[&str], line: &str) -> Result<String> {
         let radiator = self.home.lab.radiator(self.home.current_radiator())?;
         println!("  {}# thermidor {}", radiator.name(), args.join(" "));
-        finish(&mut radiator.thermidor_command(args, COMMAND_S)?, line)
+        finish(&mut radiator.thermidor_command(args, COMMAND_TIMEOUT_S)?, line)
     }
 
     /// A program of `tests/mail/` on the client's machine.
@@ -180,9 +185,9 @@ impl ProviderHome {
         command
     }
 
-    /// Runs one, and prints what it says.
+    /// Runs a program of `tests/mail/` on the client's machine, and prints its output.
     pub fn client(&self, program: &str, args: &[&str]) -> Result<()> {
-        finish(&mut self.client_command(program, args, COMMAND_S), "").map(drop)
+        finish(&mut self.client_command(program, args, COMMAND_TIMEOUT_S), "").map(drop)
     }
 
     /// A radiator that does not run mail, and on which no commands are run.
@@ -196,7 +201,7 @@ impl ProviderHome {
         self.wait_for_address()
     }
 
-    /// The floating address may follow mail some seconds later, which cuts the sessions that are open then.
+    /// Waits for the floating address, which may follow mail some seconds later and then cuts the open sessions.
     fn wait_for_address(&self) -> Result<()> {
         let is_with_mail = |s: &Status| s.runs_on(MAIL).is_some_and(|on| s.address_holder() == Some(on));
         self.home.wait(120, "the address to be where mail runs", is_with_mail).map(drop)
@@ -235,6 +240,7 @@ impl ProviderHome {
                 command.map(|mut sh| output(sh.args(["-c", &format!("({script}) 2>&1 | cut -c1-300")])));
             println!("---- {title}\n{}", shown.and_then(Result::ok).unwrap_or_else(|| "no log".into()));
         };
+
         show("the internet", Some(self.home.lab.client("sh")), "tail -n 30 /run/internet/*.log");
         for radiator in self.home.lab.radiators() {
             let script = format!(
@@ -246,21 +252,25 @@ impl ProviderHome {
     }
 }
 
-/// As in `programs.py`.
+/// Returns an account's password, the same as in `programs.py`.
 fn password_of(account: &str) -> String {
     format!("lavande-et-thym-{account}")
 }
 
-/// Runs a command with a line on its standard input. Prints and returns all that it says.
+/// Runs a command with a line on its standard input. Prints and returns all of its output.
 pub fn finish(command: &mut Command, line: &str) -> Result<String> {
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-    if let Some(mut input) = child.stdin.take().filter(|_| !line.is_empty()) {
+    // The input is closed at the end of this statement, even if nothing is written.
+    if let Some(mut input) = child.stdin.take()
+        && !line.is_empty()
+    {
         writeln!(input, "{line}")?;
     }
-    let done = child.wait_with_output()?;
-    let text = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
+
+    let output = child.wait_with_output()?;
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     text.lines().for_each(|line| println!("    {line}"));
-    ensure!(done.status.success(), "{}: {}", done.status, text.trim());
+    ensure!(output.status.success(), "{}: {}", output.status, text.trim());
     Ok(text)
 }
 
@@ -275,7 +285,7 @@ impl<'a> TestSteps<'a> {
         Self { home, failures: Vec::new() }
     }
 
-    /// Returns whether it went well.
+    /// Runs a step, and returns whether it succeeded.
     pub fn take<T>(&mut self, name: &str, step: impl FnOnce() -> Result<T>) -> bool {
         println!("== {name}");
         let began = Instant::now();
@@ -283,6 +293,7 @@ impl<'a> TestSteps<'a> {
             println!("== {name}: {:.1} s", began.elapsed().as_secs_f64());
             return true;
         };
+
         // Later steps move mail, and push the cause out of its log.
         if self.failures.len() < 3 {
             self.home.print_logs();

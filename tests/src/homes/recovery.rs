@@ -11,7 +11,7 @@ use thermidor_lab::{Lab, Options, Radiator};
 pub const MACHINES: [&str; 3] = ["salon", "chalet", "neuf"];
 /// How long any single step may take.
 pub const PATIENCE: Duration = Duration::from_secs(120);
-const NOTES: &str = "thermidor.maison.notes";
+const NOTES_CONTAINER: &str = "thermidor.maison.notes";
 
 pub fn form(test: &str, backup: &str, terms: &str) -> Result<Home> {
     let mut home = create_homes(test, terms)?;
@@ -26,7 +26,7 @@ pub fn create_homes(test: &str, terms: &str) -> Result<Home> {
     create_homes_with_lender(test, terms, "alpes")
 }
 
-/// The same with another name of its own for the home that maison's home.yaml calls alpes.
+/// Like [`create_homes`], but the home that maison's home.yaml calls alpes calls itself `lender`.
 pub fn create_homes_with_lender(test: &str, terms: &str, lender: &str) -> Result<Home> {
     let name = format!("{test}-{}", std::process::id());
     let options =
@@ -34,6 +34,7 @@ pub fn create_homes_with_lender(test: &str, terms: &str, lender: &str) -> Result
     let lab = Lab::new(&name, &MACHINES, options)?;
     lab.engines_ready()?;
     let mut home = Home::new(lab, "salon");
+
     let chalet = home.lab.radiator("chalet")?.address();
     let fill =
         "test -e /data/it || head -c 2000000 /dev/urandom > /data/it; sync -f /data; exec sleep infinity";
@@ -47,6 +48,7 @@ pub fn create_homes_with_lender(test: &str, terms: &str, lender: &str) -> Result
          settings: {{ addresses: [\"{chalet}\"], {terms} }}\n    volumes: [ \"vault:/srv/vault\" ]\n\
          volumes: {{ vault: {{ size: 128m }} }}\n"
     );
+
     home.create_and_apply("maison", "salon", &maison, "notes")?;
     home.create_and_apply(lender, "chalet", &alpes, "vault")?;
     Ok(home)
@@ -70,13 +72,20 @@ pub fn pair_homes(home: &mut Home) -> Result<()> {
 
 /// Runs a shell script in the notes' container.
 pub fn in_notes(home: &Home, machine: &str, script: &str) -> Result<String> {
-    Ok(home.lab.radiator(machine)?.run("docker", &["exec", NOTES, "sh", "-c", script])?.trim().to_owned())
+    Ok(home
+        .lab
+        .radiator(machine)?
+        .run("docker", &["exec", NOTES_CONTAINER, "sh", "-c", script])?
+        .trim()
+        .to_owned())
 }
 
 /// Puts a shell script in the place of restic on a machine. It finds the real program in `$restic`.
 pub fn wrap_restic(machine: &Radiator, script: &str) -> Result<()> {
-    let [real, wrapper] = ["restic", "wrapper"].map(|name| machine.dir().join(name).display().to_string());
+    let real = machine.dir().join("restic").display().to_string();
+    let wrapper = machine.dir().join("wrapper").display().to_string();
     std::fs::write(&wrapper, format!("#!/bin/sh\nrestic='{real}'\n{script}\n"))?;
+
     let replace = r#"at=$(command -v restic); cp "$at" "$1"; chmod +x "$2"; mount --bind "$2" "$at""#;
     machine.run("sh", &["-ec", replace, "sh", &real, &wrapper])?;
     Ok(())
@@ -84,8 +93,8 @@ pub fn wrap_restic(machine: &Radiator, script: &str) -> Result<()> {
 
 /// The JSON output of a command.
 pub fn json_output(home: &Home, machine: &str, args: &[&str]) -> Result<Value> {
-    let said = home.lab.radiator(machine)?.thermidor(args, 60)?;
-    Ok(serde_json::from_slice(&said.stdout)?)
+    let output = home.lab.radiator(machine)?.thermidor(args, 60)?;
+    Ok(serde_json::from_slice(&output.stdout)?)
 }
 
 /// Waits for a verified backup of a subject that contains its current data.
@@ -104,7 +113,7 @@ pub fn confirm(home: &Home, generation: u64) -> Result<()> {
     confirm_on(home, "chalet", generation)
 }
 
-/// The same on the radiator of any friend.
+/// Like [`confirm`], on the radiator of any friend.
 pub fn confirm_on(home: &Home, radiator: &str, generation: u64) -> Result<()> {
     until(PATIENCE, &format!("{radiator} to have heard of the new generation"), || {
         std::thread::sleep(Duration::from_millis(500));
@@ -118,8 +127,8 @@ pub fn confirm_on(home: &Home, radiator: &str, generation: u64) -> Result<()> {
 pub fn wait_until_backups_allowed(home: &Home) -> Result<()> {
     until(PATIENCE, "a backup in the new generation", || {
         std::thread::sleep(Duration::from_secs(1));
-        let said = home.lab.radiator("neuf")?.thermidor(&["backup", "run", "notes"], 60)?;
-        Ok(said.status.success().then_some(()))
+        let output = home.lab.radiator("neuf")?.thermidor(&["backup", "run", "notes"], 60)?;
+        Ok(output.status.success().then_some(()))
     })
     .context("neuf")
 }

@@ -15,8 +15,8 @@ use thermidor_raft::Identity;
 /// A server that has not closed the connection after this time has accepted our certificate and waits for a request.
 pub const TAKEN_AFTER: Duration = Duration::from_millis(800);
 
-/// TLS settings with that radiator's files.
-fn shows(data: &Path) -> Result<Arc<ClientConfig>> {
+/// Returns TLS settings with the identity in a radiator's data folder.
+fn client_config(data: &Path) -> Result<Arc<ClientConfig>> {
     let identity = Identity::load(data)?;
     // Use the members from that disk, so that only the server can refuse the connection.
     identity.follow_files(data)?;
@@ -24,11 +24,12 @@ fn shows(data: &Path) -> Result<Arc<ClientConfig>> {
 }
 
 /// Whether a server accepts our certificate.
-fn is_taken(config: &Arc<ClientConfig>, address: SocketAddr, patience: Duration) -> Result<bool> {
+fn is_accepted(config: &Arc<ClientConfig>, address: SocketAddr, timeout: Duration) -> Result<bool> {
     let name = ServerName::try_from(thermidor_raft::identity::SERVER_NAME)?;
     let stream = TcpStream::connect_timeout(&address, Duration::from_secs(2))?;
-    stream.set_read_timeout(Some(patience))?;
+    stream.set_read_timeout(Some(timeout))?;
     let mut tls = StreamOwned::new(ClientConnection::new(config.clone(), name)?, stream);
+
     match tls.read(&mut [0; 1]) {
         Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => Ok(true),
         Ok(0) => Ok(false),
@@ -41,19 +42,19 @@ fn is_taken(config: &Arc<ClientConfig>, address: SocketAddr, patience: Duration)
 }
 
 /// Whether a radiator accepts a client with these files on each of these ports, from the household's network.
-/// A connection that is still open after `patience` counts as accepted.
+/// A connection that is still open after `timeout` counts as accepted.
 pub fn taken_at(
     home: &RecordHome,
     files: &Path,
     name: &str,
     ports: &[u16],
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Vec<bool>> {
-    let config = shows(files)?;
+    let config = client_config(files)?;
     let ip = IpAddr::V4(home.radiator(name)?.address());
     home.home
         .lab
-        .as_client(|| ports.iter().map(|port| is_taken(&config, (ip, *port).into(), patience)).collect())?
+        .as_client(|| ports.iter().map(|port| is_accepted(&config, (ip, *port).into(), timeout)).collect())?
 }
 
 /// Copies the files that a thief would use from a radiator's disk.

@@ -19,12 +19,13 @@ use thermidor_model::timing::Timing;
 
 pub const RADIATORS: [&str; 3] = ["salon", "bureau", "ballon"];
 pub const SERVICE: &str = "record";
-/// How long a home may take to heal after a fault, s.
-const HEAL_S: u64 = 120;
-/// Pause between two requests for the list of lines.
-const LIST_EVERY: Duration = Duration::from_millis(100);
+
+/// How long a home may take to heal after a fault.
+const HEAL_TIMEOUT_S: u64 = 120;
+/// The time between two requests for the list of lines.
+const LIST_INTERVAL: Duration = Duration::from_millis(100);
 /// How long the service may take to list its lines, or to accept some more.
-const LINES_WITHIN: Duration = Duration::from_secs(30);
+const LINES_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The home and the lines that it has acknowledged.
 #[derive(Debug)]
@@ -60,7 +61,7 @@ impl RecordHome {
         Self::form_on(test, &|_| {}, &[])
     }
 
-    /// The same with long leases, for a test in which a stall of a second must cause no failover.
+    /// Like [`Self::form`], with long leases, for a test in which a stall of a second must cause no failover.
     pub fn form_patient(test: &str) -> Result<Self> {
         Ok(Self { timing: Timing::default().slower(3), ..Self::form_on(test, &|_| {}, &["--slow=3"])? })
     }
@@ -70,18 +71,20 @@ impl RecordHome {
         Self::test_in(Self::form("record").expect("a home of three"), test);
     }
 
-    /// The same in a home that the caller has formed.
+    /// Like [`Self::test`], in a home that the caller has formed.
     pub fn test_in(mut home: Self, test: impl FnOnce(&mut Self)) {
         test(&mut home);
         home.home
-            .wait(HEAL_S, "all troubles to end", |s| s.radiators.iter().all(|m| m.troubles.is_empty()))
+            .wait(HEAL_TIMEOUT_S, "all troubles to end", |s| {
+                s.radiators.iter().all(|m| m.troubles.is_empty())
+            })
             .and_then(|_| home.wait_until_healed())
             .and_then(|_| home.agrees("the healed home", Sight::is_healthy))
             .expect("the home heals");
         home.home.lab.ensure_no_panic().expect("no panic");
     }
 
-    /// The same with changed options for the machines and more arguments for `init`.
+    /// Like [`Self::form`], with changed options for the machines and more arguments for `init`.
     pub fn form_on(test: &str, change: &dyn Fn(&mut Options), init: &[&str]) -> Result<Self> {
         let name = format!("{test}-{}", std::process::id());
         let mut options = options(&home_images())?;
@@ -89,12 +92,14 @@ impl RecordHome {
         let lab = Lab::new(&name, &RADIATORS, options)?;
         let home = Home::new(lab, RADIATORS[0]);
         home.form_with(init)?;
+
         let formed = Self { home, acknowledged: Vec::new(), rounds: 0, timing: Timing::default() };
         formed.declare("")?;
         formed.wait_until_healed()?;
+
         // After a slow first start the address is elsewhere, and cuts its clients when it follows the service.
         let has_address = |s: &Status| s.runs_on(SERVICE).is_some_and(|on| s.address_holder() == Some(on));
-        formed.home.wait(HEAL_S, "the address to be with the service", has_address)?;
+        formed.home.wait(HEAL_TIMEOUT_S, "the address to be with the service", has_address)?;
         Ok(formed)
     }
 
@@ -103,7 +108,7 @@ impl RecordHome {
         self.declare_with(services, "")
     }
 
-    /// The same with additional volumes: lines for the section `volumes:`.
+    /// Like [`Self::declare`], with additional lines for the section `volumes:`.
     pub fn declare_with(&self, services: &str, volumes: &str) -> Result<()> {
         self.home.apply(&yaml(&self.home.lab.floating().to_string(), services, volumes))
     }
@@ -122,7 +127,7 @@ impl RecordHome {
 
     /// Waits until every radiator is on and in sync and the service runs.
     pub fn wait_until_healed(&self) -> Result<Status> {
-        self.home.wait(HEAL_S, "the home to heal", is_healed)
+        self.home.wait(HEAL_TIMEOUT_S, "the home to heal", is_healed)
     }
 
     pub fn radiator(&self, name: &str) -> Result<&Radiator> {
@@ -131,18 +136,19 @@ impl RecordHome {
 
     /// The radiator on which the service runs.
     pub fn active(&self) -> Result<String> {
-        let status = self.home.wait(HEAL_S, "the service to run", |s| s.runs_on(SERVICE).is_some())?;
+        let status =
+            self.home.wait(HEAL_TIMEOUT_S, "the service to run", |s| s.runs_on(SERVICE).is_some())?;
         Ok(status.runs_on(SERVICE).context("the service runs")?.to_owned())
     }
 
     pub fn leader(&self) -> Result<String> {
-        self.home.wait(HEAL_S, "a leader", |s| s.leader.is_some())?.leader.context("a leader")
+        self.home.wait(HEAL_TIMEOUT_S, "a leader", |s| s.leader.is_some())?.leader.context("a leader")
     }
 
     /// Runs commands on a radiator other than these from now on.
     pub fn run_commands_away_from(&mut self, names: &[&str]) -> Result<()> {
-        let seat = RADIATORS.iter().find(|r| !names.contains(r)).context("another radiator")?;
-        self.home.switch_to(seat);
+        let other = RADIATORS.iter().find(|r| !names.contains(r)).context("another radiator")?;
+        self.home.switch_to(other);
         Ok(())
     }
 
@@ -154,11 +160,13 @@ impl RecordHome {
         let prefix = self.round_prefix();
         let writer = self.writer(&to, &prefix)?;
         self.wait_for_lines(&to, &prefix, 20)?;
+
         fault(self)?;
         self.wait_for_fresh_status()?;
         self.wait_until_healed()?;
         self.agrees("the end of the fault", |sight| sight.condition == Condition::Running)?;
         self.wait_for_lines(&to, &prefix, 50)?;
+
         let delivered: DeliveryReport = writer.stop()?;
         ensure!(delivered.acknowledged.len() > 50, "hardly anything was acknowledged: {delivered:?}");
         ensure!(delivered.refused.is_empty(), "refused: {:?}", delivered.refused);
@@ -172,8 +180,8 @@ impl RecordHome {
         format!("round-{}", self.rounds)
     }
 
-    /// Waits until the status shows what a fault has caused that ends now: the leases of now have run out or were
-    /// renewed, and every radiator has reported since.
+    /// Waits until the status shows the effects of a fault that has just ended: the current leases have run out or
+    /// were renewed, and every radiator has reported since.
     fn wait_for_fresh_status(&self) -> Result<()> {
         let began = Instant::now();
         let timing = self.timing;
@@ -181,7 +189,9 @@ impl RecordHome {
             let noticed_ms = timing.lease_ms + timing.margin_ms + timing.report_ms;
             began.elapsed() > Duration::from_millis(noticed_ms + member.silent_ms.unwrap_or(0))
         };
-        self.home.wait(HEAL_S, "every radiator to report", |s| s.radiators.iter().all(is_fresh)).map(drop)
+        self.home
+            .wait(HEAL_TIMEOUT_S, "every radiator to report", |s| s.radiators.iter().all(is_fresh))
+            .map(drop)
     }
 
     /// Starts a client that writes lines with this prefix until it is stopped.
@@ -192,20 +202,21 @@ impl RecordHome {
 
     /// Waits until a record service has this many more lines with a writer's prefix than now.
     pub fn wait_for_lines(&self, to: &str, prefix: &str, more: usize) -> Result<()> {
-        let begins = format!("{prefix}-");
+        let line_start = format!("{prefix}-");
         let written = || -> Result<Option<usize>, LabError> {
             let lines = self.list(to)?;
-            Ok(lines.map(|lines| lines.iter().filter(|line| line.starts_with(&begins)).count()))
+            Ok(lines.map(|lines| lines.iter().filter(|line| line.starts_with(&line_start)).count()))
         };
-        let before = until(LINES_WITHIN, "the list of lines", written)?;
+
+        let before = until(LINES_TIMEOUT, "the list of lines", written)?;
         let enough = || Ok(written()?.filter(|now| *now >= before + more));
-        until(LINES_WITHIN, &format!("{more} more lines of {prefix}"), enough)?;
+        until(LINES_TIMEOUT, &format!("{more} more lines of {prefix}"), enough)?;
         Ok(())
     }
 
-    /// All lines of a record service; `None` if it does not answer.
+    /// Returns all lines of a record service, or `None` if it does not respond.
     fn list(&self, to: &str) -> Result<Option<Vec<String>>, LabError> {
-        std::thread::sleep(LIST_EVERY);
+        std::thread::sleep(LIST_INTERVAL);
         let to = to.parse().map_err(|_| LabError::Unknown { what: "address", name: to.to_owned() })?;
         self.home.lab.as_client(|| record::list(to).ok())
     }
@@ -225,9 +236,9 @@ impl RecordHome {
         self.audit_at(&self.service_address(), &self.acknowledged)
     }
 
-    /// The same for these lines at another record service.
+    /// Checks that these lines are at the record service at `to`.
     pub fn audit_at(&self, to: &str, acknowledged: &[String]) -> Result<()> {
-        let present = until(LINES_WITHIN, "the list of lines", || self.list(to))?;
+        let present = until(LINES_TIMEOUT, "the list of lines", || self.list(to))?;
         let audit = audit(acknowledged, &present);
         Ok(ensure_kept(audit.missing.is_empty(), || {
             let lost = audit.missing.len();

@@ -7,10 +7,10 @@ use thermidor_lab::home::{Home, Status};
 
 /// The name of the backup place that breaks the tie.
 pub const PLACE: &str = "nas";
-/// How long arming or disarming may take, s. Radiators probe the place once a minute.
+/// How long arming or disarming may take. Radiators probe the place once a minute.
 pub const ARMING_S: u64 = 180;
-/// Far longer than a takeover needs, s.
-const TAKEOVER_S: u64 = 60;
+/// This is far longer than a takeover needs.
+const TAKEOVER_TIMEOUT_S: u64 = 60;
 
 /// Which of the two radiators runs the service.
 #[derive(Debug, Clone, Copy)]
@@ -48,6 +48,7 @@ pub fn wait_until_armed(home: &Home, service: &str) -> Result<Pair> {
             && status.runs_on(service).is_some_and(|on| status.address_holder() == Some(on))
     };
     let status = home.wait(ARMING_S, "the tie-breaker to be armed", is_ready)?;
+
     let [active, idle] = MAISON;
     if status.runs_on(service) == Some(active) {
         Ok(Pair { active, idle })
@@ -69,5 +70,5 @@ pub fn serves_alone(status: &Status, service: &str, radiator: &str) -> bool {
 pub fn wait_until_alone(home: &mut Home, service: &str, survivor: &str) -> Result<()> {
     home.switch_to(survivor);
     let what = format!("{survivor} to serve alone");
-    home.wait(TAKEOVER_S, &what, |status| serves_alone(status, service, survivor)).map(drop)
+    home.wait(TAKEOVER_TIMEOUT_S, &what, |status| serves_alone(status, service, survivor)).map(drop)
 }

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use std::fs;
 use thermidor_lab::Radiator;
 
-/// Unix ms, and what happened then.
+/// A time in Unix milliseconds, and what happened then.
 pub type Line = (i64, String);
 
 /// The lines of a radiator's logs that begin with a time.
@@ -12,6 +12,7 @@ pub fn logged(radiator: &Radiator) -> Vec<Line> {
     let entries = |folder: &str| fs::read_dir(radiator.dir().join(folder)).into_iter().flatten().flatten();
     let of_units = entries("logs").map(|file| (file.file_name(), file.path()));
     let of_volumes = entries("data/volumes").map(|folder| (folder.file_name(), folder.path().join("log")));
+
     let mut lines = Vec::new();
     for (name, path) in of_units.chain(of_volumes) {
         let source = format!("{}/{}", radiator.name(), name.to_string_lossy());

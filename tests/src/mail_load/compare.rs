@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use thermidor_lab::client::imap::{Listing, Seen};
 
-/// How long an accepted message may be in the queue, s. Mail may be away for as long as faults and healing take. Then a
-/// failed delivery is tried again after fifteen seconds, and Postfix waits sixty before it restarts a process of its own
-/// that crashed.
-const ON_ITS_WAY_S: u64 = 240;
+/// How long an accepted message may be in the queue. Mail may be away for as long as faults and healing take. Then a
+/// failed delivery is tried again after fifteen seconds, and Postfix waits sixty before it restarts a process of its
+/// own that crashed.
+const DELIVERY_TIMEOUT_S: u64 = 240;
 
 /// An error that the comparison found.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,100 +45,109 @@ pub struct Comparison {
     pub findings: Vec<Finding>,
     /// Message-IDs that exist more often than they should. This is allowed if an answer was lost.
     pub twice: BTreeSet<String>,
-    /// Those of them that came by SMTP, and that no unanswered move or copy explains.
+    /// The duplicates that came by SMTP, and that no unanswered move or copy explains.
     pub delivered_twice: BTreeSet<String>,
     /// Number of messages that SMTP accepted recently and that are not delivered yet.
     pub on_their_way: usize,
-    /// Age of the oldest of these.
+    /// The age of the oldest message that is not delivered yet.
     pub oldest: Duration,
     pub present: usize,
 }
 
 /// Compares model and mailboxes; `now` is the time since the start.
 pub fn compare(model: &Model, seen: &Listing, now: Duration) -> Comparison {
-    let mut found = Comparison::default();
+    let mut comparison = Comparison::default();
     let mut places: BTreeMap<&str, BTreeMap<&str, Vec<&Seen>>> = BTreeMap::new();
     for (name, mailbox) in seen {
         if let Some(before) = model.validity.get(name).filter(|v| **v != mailbox.validity) {
-            found.findings.push(Finding::Validity(name.clone(), *before, mailbox.validity));
+            comparison.findings.push(Finding::Validity(name.clone(), *before, mailbox.validity));
         }
         for message in &mailbox.messages {
-            found.present += 1;
+            comparison.present += 1;
             places.entry(&message.id).or_default().entry(name).or_default().push(message);
             let owner = model.numbers.get(&(name.clone(), message.uid));
             if owner.is_some_and(|owner| *owner != message.id) {
-                found.findings.push(Finding::Number(name.clone(), message.uid, message.id.clone()));
+                comparison.findings.push(Finding::Number(name.clone(), message.uid, message.id.clone()));
             }
             if !model.messages.contains_key(&message.id) && !model.gone.contains_key(&message.id) {
-                found.findings.push(Finding::Stranger(message.id.clone(), name.clone()));
+                comparison.findings.push(Finding::Stranger(message.id.clone(), name.clone()));
             }
         }
     }
+
     let nowhere = BTreeMap::new();
     for (id, message) in &model.messages {
-        look(id, message, places.get(id.as_str()).unwrap_or(&nowhere), now, &mut found);
+        compare_message(id, message, places.get(id.as_str()).unwrap_or(&nowhere), now, &mut comparison);
     }
     for (id, places) in &places {
         if let Some(message) = model.gone.get(*id) {
-            look(id, message, places, now, &mut found);
+            compare_message(id, message, places, now, &mut comparison);
         }
     }
-    found
+    comparison
 }
 
-fn look(
+fn compare_message(
     id: &str,
     message: &Message,
     places: &BTreeMap<&str, Vec<&Seen>>,
     now: Duration,
-    found: &mut Comparison,
+    comparison: &mut Comparison,
 ) {
+    // Each expected copy must be there, with its acknowledged flags.
     let mut absent: Vec<&str> = Vec::new();
     for (name, copy) in &message.copies {
         let there = places.get(name.as_str()).map_or(&[][..], Vec::as_slice);
         if there.is_empty() && copy.must {
             absent.push(name);
         }
+
         let may_come_again = name == INBOX && copy.uid.is_none() && !copy.must && message.copies.len() == 1;
         if may_come_again && there.iter().any(|seen| message.inbox_uids.contains(&seen.uid)) {
-            found.findings.push(Finding::Returned(id.to_owned(), name.clone()));
+            comparison.findings.push(Finding::Returned(id.to_owned(), name.clone()));
         }
+
         let differs = |flag: &&&str| {
             let wanted = copy.flags.get(**flag).copied().flatten();
             wanted.is_some_and(|set| there.iter().all(|seen| seen.flags.contains(**flag) != set))
         };
         for flag in FLAGS.iter().filter(|flag| !there.is_empty() && differs(flag)) {
-            found.findings.push(Finding::Flag(id.to_owned(), name.clone(), flag));
+            comparison.findings.push(Finding::Flag(id.to_owned(), name.clone(), flag));
         }
     }
     if absent.is_empty() && places.is_empty() && message.somewhere {
         absent.push("any");
     }
-    let young = message.origin == Origin::Sent && now < message.at + Duration::from_secs(ON_ITS_WAY_S);
+
+    // An absent copy is lost, unless it may still be in the queue.
+    let young = message.origin == Origin::Sent && now < message.at + Duration::from_secs(DELIVERY_TIMEOUT_S);
     for name in absent {
         if young && name == INBOX && message.copies.get(INBOX).is_some_and(|copy| copy.uid.is_none()) {
-            found.on_their_way += 1;
-            found.oldest = found.oldest.max(now.saturating_sub(message.at));
+            comparison.on_their_way += 1;
+            comparison.oldest = comparison.oldest.max(now.saturating_sub(message.at));
         } else {
-            found.findings.push(Finding::Lost(id.to_owned(), name.to_owned()));
+            comparison.findings.push(Finding::Lost(id.to_owned(), name.to_owned()));
         }
     }
+
+    // The message must not be in any other mailbox.
     for name in places.keys().filter(|name| !message.copies.contains_key(**name)) {
         // If the answer to a delivery is lost, the queue repeats the delivery.
         if message.origin == Origin::Sent && *name == INBOX {
-            found.twice.insert(id.to_owned());
-            found.delivered_twice.insert(id.to_owned());
+            comparison.twice.insert(id.to_owned());
+            comparison.delivered_twice.insert(id.to_owned());
         } else {
-            found.findings.push(Finding::Returned(id.to_owned(), (*name).to_owned()));
+            comparison.findings.push(Finding::Returned(id.to_owned(), (*name).to_owned()));
         }
     }
+
     let wanted = message.copies.values().filter(|copy| copy.must).count().max(1);
     let is_twice_in_one = places.values().any(|copies| copies.len() > 1);
     if places.len() > wanted || is_twice_in_one {
-        found.twice.insert(id.to_owned());
+        comparison.twice.insert(id.to_owned());
     }
     if is_twice_in_one && message.origin == Origin::Sent {
-        found.delivered_twice.insert(id.to_owned());
+        comparison.delivered_twice.insert(id.to_owned());
     }
 }
 
@@ -163,6 +172,7 @@ pub fn adopt(model: &mut Model, seen: &Listing, comparison: &Comparison) {
             places.entry(&message.id).or_default().insert(name, message);
         }
     }
+
     let nowhere = BTreeMap::new();
     for (id, message) in &mut model.messages {
         let there = places.get(id.as_str()).unwrap_or(&nowhere);
@@ -173,6 +183,7 @@ pub fn adopt(model: &mut Model, seen: &Listing, comparison: &Comparison) {
                 // A sent message may still arrive.
                 return undelivered && copy.uid.is_none();
             };
+
             // Only a move that has reached its other mailbox may still remove it here.
             copy.is_leaving &= there.len() > 1;
             // An unfinished expunge has marked it as deleted, so the next expunge in this mailbox may remove it.
@@ -185,6 +196,8 @@ pub fn adopt(model: &mut Model, seen: &Listing, comparison: &Comparison) {
         });
         message.somewhere = message.copies.values().any(|copy| copy.must);
     }
+
+    // Messages without a copy are remembered, since they must not return.
     let empty = model.messages.iter().filter(|(_, message)| message.copies.is_empty() && !message.busy);
     let gone: Vec<String> = empty.map(|(id, _)| id.clone()).collect();
     for id in gone {
@@ -258,6 +271,7 @@ mod tests {
         let model = after(&[("a", appended(&["\\Flagged"]), Acknowledged), ("a", store, Acknowledged)]);
         let fine = listing(&[(1, "a", &["\\Flagged", "\\Seen", "\\Recent"])], &[]);
         assert_eq!(compare(&model, &fine, NOW), Comparison { present: 1, ..Comparison::default() });
+
         let flag = |flag| Finding::Flag("a".into(), INBOX.into(), flag);
         let dropped = listing(&[(1, "a", &["\\Flagged"])], &[]);
         assert_eq!(compare(&model, &dropped, NOW).findings, [flag("\\Seen")]);
@@ -281,11 +295,13 @@ mod tests {
         let back = listing(&[(1, "a", &[])], &[]);
         assert_eq!(compare(&model, &back, NOW).findings, [Finding::Returned("a".into(), INBOX.into())]);
         assert_eq!(compare(&model, &listing(&[], &[]), NOW).findings, []);
+
         // Without an answer both outcomes are possible until the next comparison.
         let mut model = after(&[("a", appended(&[]), Acknowledged), ("a", gone, Unknown)]);
         for seen in [&back, &listing(&[], &[])] {
             assert_eq!(compare(&model, seen, NOW).findings, []);
         }
+
         let nowhere = listing(&[], &[]);
         let comparison = compare(&model, &nowhere, NOW);
         adopt(&mut model, &nowhere, &comparison);
@@ -306,6 +322,7 @@ mod tests {
             let found = compare(&model, &listing(&[], &[]), NOW).findings;
             assert_eq!(found, [Finding::Lost("a".into(), "any".into())]);
         }
+
         let model = after(&[("a", appended(&[]), Acknowledged), ("a", to_archive(), Acknowledged)]);
         assert_eq!(compare(&model, &there, NOW).findings, []);
         let back = Finding::Returned("a".into(), INBOX.into());
@@ -324,6 +341,7 @@ mod tests {
             adopt(&mut model, first, &comparison);
             compare(&model, then, NOW).findings
         };
+
         assert_eq!(findings(&both, &there), []);
         assert_eq!(findings(&both, &here), [Finding::Lost("a".into(), "Archive".into())]);
         assert_eq!(findings(&here, &listing(&[], &[])), [Finding::Lost("a".into(), INBOX.into())]);
@@ -347,9 +365,11 @@ mod tests {
         assert_eq!(found.findings, []);
         assert_eq!(found.twice, ["a".to_owned(), "b".to_owned()].into());
         assert_eq!(found.delivered_twice, ["b".to_owned()].into());
+
         let moved = after(&[("b", Operation::Send, Acknowledged), ("b", to_archive(), Unknown)]);
         let found = compare(&moved, &listing(&[(1, "b", &[])], &[(1, "b", &[])]), NOW);
         assert_eq!((found.twice.len(), found.delivered_twice.len()), (1, 0));
+
         let model = after(&[
             ("b", Operation::Send, Acknowledged),
             ("b", Operation::Expunge(INBOX.into()), Acknowledged),
@@ -358,6 +378,7 @@ mod tests {
         assert_eq!((again.findings.len(), again.twice.len()), (0, 1));
         let elsewhere = listing(&[], &[(4, "b", &[])]);
         assert_eq!(compare(&model, &elsewhere, NOW).findings.len(), 1);
+
         let mut model = model;
         adopt(&mut model, &listing(&[], &[]), &Comparison::default());
         assert_eq!(
@@ -387,6 +408,7 @@ mod tests {
             allow_repeated_deliveries(&mut model);
             listings.map(|seen| next(&mut model, seen))
         };
+
         assert_eq!(errors(false, [&again, &again]), [0, 0]);
         assert_eq!(errors(false, [&none, &again]), [0, 0], "the queue may take its time");
         assert_eq!(errors(false, [&old, &old]), [1, 0], "the deletion was lost");
@@ -400,12 +422,15 @@ mod tests {
         let first = listing(&[(1, "a", &[]), (2, "b", &[])], &[]);
         let comparison = compare(&model, &first, NOW);
         adopt(&mut model, &first, &comparison);
+
         let swapped = listing(&[(2, "a", &[]), (3, "b", &[])], &[]);
         let found = compare(&model, &swapped, NOW).findings;
         assert_eq!(found, [Finding::Number(INBOX.into(), 2, "a".into())]);
+
         let mut void = first.clone();
         void.insert(INBOX.into(), mailbox(9, &[(1, "a", &[]), (2, "b", &[])]));
         assert_eq!(compare(&model, &void, NOW).findings, [Finding::Validity(INBOX.into(), 7, 9)]);
+
         let stranger = listing(&[(1, "a", &[]), (2, "b", &[]), (3, "c", &[])], &[]);
         let found = compare(&model, &stranger, NOW).findings;
         assert_eq!(found, [Finding::Stranger("c".into(), INBOX.into())]);

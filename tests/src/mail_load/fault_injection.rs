@@ -15,14 +15,14 @@ use thermidor_lab::home::Status;
 use thermidor_lab::radiator::ENGINE;
 use thermidor_lab::switch::{OTHER_PORT, Port, address};
 
-/// How long a command may take, s: longer than the home waits for a majority.
-const COMMAND_S: u64 = 20;
-/// Pause before something is tried again.
-const PAUSE: Duration = Duration::from_millis(200);
-/// How many of its packets a bad line loses, %.
-const BAD_LINE_LOSS: u8 = 30;
+/// How long a command may take. This is longer than the home waits for a majority.
+const COMMAND_TIMEOUT_S: u64 = 20;
+/// The delay before something is tried again.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// The share of its packets that a bad line loses.
+const BAD_LINE_LOSS_PERCENT: u8 = 30;
 /// The time between the return of one link and the next, after the switch has rebooted.
-const LINKS_APART: Duration = Duration::from_secs(1);
+const LINK_INTERVAL: Duration = Duration::from_secs(1);
 const HOUR_S: i64 = 3_600;
 
 impl MailHome {
@@ -35,6 +35,7 @@ impl MailHome {
             log(&format!("{fault} on {whom}"));
             self.cause(fault, radiator).with_context(|| format!("{fault} on {whom}"))
         };
+
         std::thread::scope(|scope| {
             let pairs = faults.iter().zip(radiators);
             let threads: Vec<_> =
@@ -43,13 +44,14 @@ impl MailHome {
         })
     }
 
-    /// The radiators that have the faults' roles now. Each fault gets another one.
+    /// Returns the radiators that have the faults' roles now. Each fault gets a different radiator.
     fn affected_radiators(&self, faults: &[Fault]) -> Result<Vec<&Radiator>> {
         let status = self.wait_until_healed()?;
         let active = status.runs_on(SERVICE).context("mail runs")?;
         let mut leader = status.leader.as_deref().context("the home has no leader")?;
         let mut standbys = RADIATORS.into_iter().filter(|name| *name != active);
         let mut standby = standbys.next().context("a standby")?;
+
         let affects = |role: RadiatorRole| faults.iter().any(|fault| fault.whose == role);
         if leader == active && affects(RadiatorRole::Active) {
             leader = standby;
@@ -57,6 +59,7 @@ impl MailHome {
         if leader == standby && affects(RadiatorRole::Leader) {
             standby = standbys.next().context("another standby")?;
         }
+
         let names = faults.iter().map(|fault| match fault.whose {
             RadiatorRole::Active => active,
             RadiatorRole::Leader => leader,
@@ -66,9 +69,10 @@ impl MailHome {
     }
 
     fn cause(&self, fault: &Fault, radiator: &Radiator) -> Result<()> {
-        let lasts = Duration::from_millis(fault.lasts_ms);
-        let wait = || std::thread::sleep(lasts);
+        let duration = Duration::from_millis(fault.lasts_ms);
+        let wait = || std::thread::sleep(duration);
         let name = radiator.name();
+
         match fault.kind {
             FaultKind::Kill(process) => signal(&self.processes(radiator, process)?, Signal::KILL)?,
             FaultKind::Stop(process) => {
@@ -82,22 +86,9 @@ impl MailHome {
                 wait();
                 radiator.thaw()?;
             }
-            FaultKind::Cut(direction) => {
-                for other in RADIATORS.into_iter().filter(|other| *other != name) {
-                    match direction {
-                        CutDirection::Both => {}
-                        CutDirection::Mute => self.lab().cut_way(name, other)?,
-                        CutDirection::Deaf => self.lab().cut_way(other, name)?,
-                    }
-                }
-                if direction == CutDirection::Both {
-                    self.lab().cut_all(name)?;
-                }
-                wait();
-                self.lab().heal()?;
-            }
+            FaultKind::Cut(direction) => self.cut_off(name, direction, duration)?,
             FaultKind::BadLine => {
-                self.lab().drop_percent(name, BAD_LINE_LOSS)?;
+                self.lab().drop_percent(name, BAD_LINE_LOSS_PERCENT)?;
                 wait();
                 self.lab().drop_percent(name, 0)?;
             }
@@ -135,7 +126,7 @@ impl MailHome {
                 wait();
                 self.lab().radiators().iter().try_for_each(Radiator::power_on)?;
             }
-            FaultKind::RebootSwitch => self.reboot_switch(name, lasts)?,
+            FaultKind::RebootSwitch => self.reboot_switch(name, duration)?,
             FaultKind::RestartEngine => {
                 radiator.unit(ENGINE, |engine| engine.down())??;
                 wait();
@@ -144,9 +135,9 @@ impl MailHome {
             }
             FaultKind::FullDisk => {
                 let began = Instant::now();
-                while began.elapsed() < lasts {
+                while began.elapsed() < duration {
                     radiator.fill_disk()?;
-                    std::thread::sleep(PAUSE);
+                    std::thread::sleep(RETRY_DELAY);
                 }
                 radiator.free_disk()?;
             }
@@ -162,17 +153,7 @@ impl MailHome {
                 wait();
                 self.renumber(OTHER_PORT, 0)?;
             }
-            FaultKind::OlderDisk => {
-                let (disk, older) = (radiator.dir().join("disk"), radiator.dir().join("disk.older"));
-                radiator.power_off()?;
-                output(Command::new("cp").arg("--sparse=always").args([&disk, &older]))?;
-                radiator.power_on()?;
-                self.wait_until_back(name)?;
-                wait();
-                radiator.power_off()?;
-                std::fs::rename(&older, &disk)?;
-                radiator.power_on()?;
-            }
+            FaultKind::OlderDisk => self.restore_older_disk(radiator, duration)?,
             FaultKind::TakenPort => {
                 radiator.unit("ingress", |ingress| ingress.down9())?;
                 let bind = || radiator.on_network(|| TcpListener::bind((Ipv4Addr::UNSPECIFIED, 25)).ok());
@@ -203,8 +184,8 @@ impl MailHome {
                 wait();
                 run_until_accepted(radiator, &["service", "start", SERVICE])?;
             }
-            FaultKind::SummerByShutdowns => self.summer(radiator, true, lasts)?,
-            FaultKind::SummerByPlugs => self.summer(radiator, false, lasts)?,
+            FaultKind::SummerByShutdowns => self.summer(radiator, true, duration)?,
+            FaultKind::SummerByPlugs => self.summer(radiator, false, duration)?,
             FaultKind::Move => run_until_accepted(radiator, &["move", SERVICE, name])?,
             FaultKind::OffAndOn => {
                 run_until_accepted(radiator, &["off", name])?;
@@ -215,6 +196,39 @@ impl MailHome {
         Ok(())
     }
 
+    /// Copies a radiator's disk, and puts the copy back after `duration`.
+    fn restore_older_disk(&self, radiator: &Radiator, duration: Duration) -> Result<()> {
+        let disk = radiator.dir().join("disk");
+        let older = radiator.dir().join("disk.older");
+        radiator.power_off()?;
+        output(Command::new("cp").arg("--sparse=always").args([&disk, &older]))?;
+        radiator.power_on()?;
+        self.wait_until_back(radiator.name())?;
+
+        std::thread::sleep(duration);
+        radiator.power_off()?;
+        std::fs::rename(&older, &disk)?;
+        radiator.power_on()?;
+        Ok(())
+    }
+
+    /// Cuts a radiator off for `duration`, and then heals the network.
+    fn cut_off(&self, name: &str, direction: CutDirection, duration: Duration) -> Result<()> {
+        for other in RADIATORS.into_iter().filter(|other| *other != name) {
+            match direction {
+                CutDirection::Both => {}
+                CutDirection::Mute => self.lab().cut_way(name, other)?,
+                CutDirection::Deaf => self.lab().cut_way(other, name)?,
+            }
+        }
+        if direction == CutDirection::Both {
+            self.lab().cut_all(name)?;
+        }
+        std::thread::sleep(duration);
+        self.lab().heal()?;
+        Ok(())
+    }
+
     /// The link of `last` returns after the others. Mail must go on where it was.
     fn reboot_switch(&self, last: &str, outage: Duration) -> Result<()> {
         let epoch = |status: Status| status.service(SERVICE).map(|mail| mail.epoch);
@@ -222,7 +236,7 @@ impl MailHome {
 
         let mut order = RADIATORS;
         order.sort_by_key(|name| *name == last);
-        self.lab().reboot_switch(outage, &order, LINKS_APART)?;
+        self.lab().reboot_switch(outage, &order, LINK_INTERVAL)?;
         self.wait_until_back(last)?;
 
         let after = epoch(self.wait_until_healed()?);
@@ -230,32 +244,35 @@ impl MailHome {
         Ok(())
     }
 
-    fn summer(&self, first: &Radiator, shuts_down: bool, lasts: Duration) -> Result<()> {
+    fn summer(&self, first: &Radiator, shuts_down: bool, duration: Duration) -> Result<()> {
         let switch_off = if shuts_down { Radiator::shut_down } else { Radiator::power_off };
         switch_off(first)?;
         let status = self.wait("mail on the only voter", |s| {
             let voter = s.runs_on(SERVICE).filter(|name| s.member(name).is_some_and(|it| it.votes));
             s.voters() == 1 && voter.is_some() && s.leader.as_deref() == voter
         })?;
-        let mut left: Vec<&Radiator> = self.lab().radiators().iter().filter(|it| it.has_power()).collect();
-        left.sort_by_key(|it| (status.runs_on(SERVICE) == Some(it.name())) != shuts_down);
-        let second = left[0];
-        let last = left[1];
+
+        let mut powered: Vec<&Radiator> = self.lab().radiators().iter().filter(|it| it.has_power()).collect();
+        powered.sort_by_key(|it| (status.runs_on(SERVICE) == Some(it.name())) != shuts_down);
+        let second = powered[0];
+        let last = powered[1];
         switch_off(second)?;
-        std::thread::sleep(lasts);
+        std::thread::sleep(duration);
         self.wait("mail on the last radiator", |s| s.quorum && s.runs_on(SERVICE) == Some(last.name()))?;
+
         last.power_off()?;
         first.power_on().and_then(|()| second.power_on())?;
-        std::thread::sleep(lasts);
+        std::thread::sleep(duration);
         Ok(last.power_on()?)
     }
 
-    /// Moves all radiators from the addresses so far above their own to others, and waits until the home knows that.
+    /// Moves all radiators from the address offset `from` to `to`, and waits until the home knows the new addresses.
     fn renumber(&self, from: Port, to: Port) -> Result<()> {
         let radiators = self.lab().radiators();
         for radiator in radiators {
             radiator.change_address(address(radiator.port() + from), address(radiator.port() + to))?;
         }
+
         let is_known = |status: &Status, radiator: &Radiator| {
             let known = status.member(radiator.name()).and_then(|member| member.address.as_ref());
             known.is_some_and(|known| known.starts_with(&format!("{}:", address(radiator.port() + to))))
@@ -278,14 +295,14 @@ impl MailHome {
     fn processes(&self, radiator: &Radiator, process: Process) -> Result<Vec<u32>> {
         let moves = matches!(process, Process::Container | Process::Postfix | Process::Dovecot);
         let places = if moves { self.lab().radiators() } else { std::slice::from_ref(radiator) };
-        let look = || {
+        let poll = || {
             let pids: Vec<u32> = places.iter().flat_map(|place| pids(place, process)).collect();
             if pids.is_empty() {
-                std::thread::sleep(PAUSE);
+                std::thread::sleep(RETRY_DELAY);
             }
             Ok((!pids.is_empty()).then_some(pids))
         };
-        Ok(until(HEAL, &format!("a process to run: {process:?}"), look)?)
+        Ok(until(HEAL, &format!("a process to run: {process:?}"), poll)?)
     }
 }
 
@@ -294,13 +311,13 @@ impl MailHome {
 fn run_until_accepted(radiator: &Radiator, args: &[&str]) -> Result<()> {
     let began = Instant::now();
     loop {
-        let said = radiator.thermidor(args, COMMAND_S)?;
-        if said.status.success() {
+        let result = radiator.thermidor(args, COMMAND_TIMEOUT_S)?;
+        if result.status.success() {
             return Ok(());
         }
-        let why = String::from_utf8_lossy(&said.stderr);
-        ensure!(began.elapsed() < HEAL, "`thermidor {}` is still refused: {}", args.join(" "), why.trim());
-        std::thread::sleep(PAUSE);
+        let stderr = String::from_utf8_lossy(&result.stderr);
+        ensure!(began.elapsed() < HEAL, "`thermidor {}` is still refused: {}", args.join(" "), stderr.trim());
+        std::thread::sleep(RETRY_DELAY);
     }
 }
 
@@ -326,7 +343,7 @@ fn signal(pids: &[u32], signal: Signal) -> Result<()> {
     for pid in pids {
         let pid = Pid::from_raw(i32::try_from(*pid)?).context("pid 0")?;
         match kill_process(pid, signal) {
-            // It has ended already.
+            // `SRCH` means that the process has ended already.
             Ok(()) | Err(Errno::SRCH) => {}
             Err(error) => return Err(error.into()),
         }

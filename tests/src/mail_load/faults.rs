@@ -11,8 +11,8 @@ const AT_ONCE_MAX: usize = 3;
 /// Faults that overlap take away the vote or the copy of the mail from so many radiators at most. So a majority and two
 /// good copies stay.
 const TAKEN_MAX: usize = 1;
-/// How long after the first fault the others begin at the latest, ms.
-const LATER_MAX_MS: u64 = 3_000;
+/// How long after the first fault the others begin at the latest.
+const START_DELAY_MAX_MS: u64 = 3_000;
 const FIVE_YEARS_H: i64 = 5 * 365 * 24;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,7 +61,7 @@ pub enum FaultKind {
     Stop(Process),
     /// A whole radiator is frozen for a moment.
     Freeze,
-    /// The same for longer, as when a lid is closed.
+    /// A whole radiator is frozen for longer, as when a lid is closed.
     ClosedLid,
     /// A radiator is cut off.
     Cut(CutDirection),
@@ -107,7 +107,7 @@ pub enum FaultKind {
     OffAndOn,
     /// A radiator is shut down, and then the next one that runs mail. The last loses its power, and returns after them.
     SummerByShutdowns,
-    /// The same with pulled plugs, as soon as the votes allow it.
+    /// Like [`Self::SummerByShutdowns`], with plugs that are pulled as soon as the votes allow it.
     SummerByPlugs,
 }
 
@@ -158,10 +158,10 @@ const KINDS: [FaultKind; 42] = [
 ];
 
 /// A hung engine takes over a minute, so only one of so many rounds has it, beginning with the first.
-const HUNG_ENGINE_EVERY: u64 = 5;
+const HUNG_ENGINE_INTERVAL_ROUNDS: u64 = 5;
 
 impl FaultKind {
-    /// How long it lasts, ms.
+    /// Returns the range of the fault's duration.
     fn lasts_ms(self) -> Range<u64> {
         match self {
             Self::Kill(_) | Self::Move | Self::HungEngine => 0..1,
@@ -178,7 +178,7 @@ impl FaultKind {
         }
     }
 
-    /// Whether it happens to the whole home.
+    /// Whether the fault happens to the whole home.
     pub fn affects_all(self) -> bool {
         self.taken() == 3
     }
@@ -265,7 +265,7 @@ impl fmt::Display for FaultKind {
 pub struct Fault {
     pub kind: FaultKind,
     pub whose: RadiatorRole,
-    /// How long after the first of the faults that overlap it begins, ms.
+    /// How long after the first of the overlapping faults this one begins.
     pub after_ms: u64,
     pub lasts_ms: u64,
 }
@@ -296,21 +296,23 @@ impl Iterator for Faults {
     fn next(&mut self) -> Option<Vec<Fault>> {
         if self.deck.is_empty() {
             self.deck.extend(KINDS);
-            if self.rounds.is_multiple_of(HUNG_ENGINE_EVERY) {
+            if self.rounds.is_multiple_of(HUNG_ENGINE_INTERVAL_ROUNDS) {
                 self.deck.push(FaultKind::HungEngine);
             }
             self.rounds += 1;
             self.deck.shuffle(&mut self.rng);
         }
+
         let mut drawn: Vec<Fault> = Vec::new();
         for _ in 0..self.rng.random_range(1..=AT_ONCE_MAX) {
-            let fits = |(place, kind): (usize, &FaultKind)| {
+            let fits = |(index, kind): (usize, &FaultKind)| {
                 let roles = kind.roles_beside(&drawn);
-                (!roles.is_empty()).then_some((place, roles))
+                (!roles.is_empty()).then_some((index, roles))
             };
-            let Some((place, roles)) = self.deck.iter().enumerate().rev().find_map(fits) else { break };
-            let kind = self.deck.remove(place);
-            let after_ms = if drawn.is_empty() { 0 } else { self.rng.random_range(0..LATER_MAX_MS) };
+            let Some((index, roles)) = self.deck.iter().enumerate().rev().find_map(fits) else { break };
+
+            let kind = self.deck.remove(index);
+            let after_ms = if drawn.is_empty() { 0 } else { self.rng.random_range(0..START_DELAY_MAX_MS) };
             let whose = *roles.choose(&mut self.rng)?;
             drawn.push(Fault { kind, whose, after_ms, lasts_ms: self.rng.random_range(kind.lasts_ms()) });
         }
@@ -346,6 +348,7 @@ mod tests {
             let roles: BTreeSet<RadiatorRole> = faults.iter().map(|fault| fault.whose).collect();
             assert_eq!(roles.len(), faults.len(), "each affects another radiator: {faults:?}");
         }
+
         for count in 1..=AT_ONCE_MAX {
             assert!(series.iter().any(|faults| faults.len() == count), "never {count} at a time");
         }

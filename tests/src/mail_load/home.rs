@@ -20,8 +20,8 @@ pub const SECOND_VOLUME: &str = "second";
 /// How long a home may take until it is whole again by itself, once all faults have ended.
 pub const HEAL: Duration = Duration::from_secs(120);
 /// How long listing all mailboxes may take, including refused sessions.
-const LIST: Duration = Duration::from_secs(60);
-/// Each radiator's disk, MiB.
+const LIST_TIMEOUT: Duration = Duration::from_secs(60);
+/// The size of each radiator's disk.
 const DISK_MIB: u64 = 480;
 
 #[derive(Debug)]
@@ -56,13 +56,15 @@ impl MailHome {
         let home = Home::new(Lab::new(&name, &RADIATORS, options)?, RADIATORS[0]);
         home.form_with(&["--forget-after=30s"])?;
         home.set_secret("mail/marie", PASSWORD)?;
+
         let formed = Self { home };
         formed.declare(Some(SERVICE))?;
         formed.wait_until_healed()?;
+
         formed.imap(|session| {
             for name in mailboxes() {
                 match session.ask(&format!("CREATE {name}")) {
-                    Err(ImapError::Refused(why)) if why.contains("ALREADYEXISTS") => {}
+                    Err(ImapError::Refused(error)) if error.contains("ALREADYEXISTS") => {}
                     made => drop(made?),
                 }
             }
@@ -104,11 +106,16 @@ impl MailHome {
 
     /// Waits until any radiator returns a status that meets a condition.
     pub(super) fn wait(&self, what: &str, wanted: impl Fn(&Status) -> bool) -> Result<Status> {
-        self.wait_for_so_many(1, what, wanted)
+        self.wait_for_agreement(1, what, wanted)
     }
 
-    /// Waits until so many radiators, asked one after another, return such a status.
-    fn wait_for_so_many(&self, count: usize, what: &str, wanted: impl Fn(&Status) -> bool) -> Result<Status> {
+    /// Waits until `count` radiators, queried one after another, return a status that meets a condition.
+    fn wait_for_agreement(
+        &self,
+        count: usize,
+        what: &str,
+        wanted: impl Fn(&Status) -> bool,
+    ) -> Result<Status> {
         let began = Instant::now();
         let mut last = None;
         loop {
@@ -124,6 +131,7 @@ impl MailHome {
                     status => last = status.map(|status| (name, status)).or(last),
                 }
             }
+
             ensure!(began.elapsed() < HEAL, "{what} never came; the last to disagree was {last:?}");
             std::thread::sleep(Duration::from_millis(200));
         }
@@ -140,7 +148,8 @@ impl MailHome {
                     && m.address.as_ref().is_some_and(|known| known.starts_with(&at))
             })
         };
-        self.wait_for_so_many(RADIATORS.len(), "a healed home", |s| {
+
+        self.wait_for_agreement(RADIATORS.len(), "a healed home", |s| {
             s.runs_on(SERVICE).is_some()
                 && s.leader.is_some()
                 && RADIATORS.iter().all(|r| s.in_sync(r))
@@ -149,15 +158,17 @@ impl MailHome {
         })
     }
 
-    fn imap<T: Send>(&self, act: impl Fn(&mut Imap) -> Result<T, ImapError> + Send + Sync) -> Result<T> {
+    fn imap<T: Send>(&self, action: impl Fn(&mut Imap) -> Result<T, ImapError> + Send + Sync) -> Result<T> {
         let began = Instant::now();
         loop {
             let endpoints = self.endpoints();
             let session =
-                || Imap::open(endpoints.imap, USER, PASSWORD).and_then(|mut session| act(&mut session));
+                || Imap::open(endpoints.imap, USER, PASSWORD).and_then(|mut session| action(&mut session));
             match self.lab().as_client(session)? {
                 Ok(done) => return Ok(done),
-                Err(why) if began.elapsed() > LIST => return Err(anyhow!("IMAP in a healed home: {why:?}")),
+                Err(error) if began.elapsed() > LIST_TIMEOUT => {
+                    return Err(anyhow!("IMAP in a healed home: {error:?}"));
+                }
                 Err(_) => std::thread::sleep(Duration::from_millis(200)),
             }
         }
@@ -178,15 +189,17 @@ impl MailHome {
             };
             s.service(SERVICE).is_none() && s.volumes.iter().all(resting)
         })?;
-        self.detached()?;
+        self.wait_until_detached()?;
+
         replicas::check_equal(self.lab(), &RADIATORS, SERVICE)?;
         replicas::check_file_systems(self.lab(), &RADIATORS, SERVICE)?;
+
         self.declare(Some(SERVICE))?;
         self.wait_until_healed().map(drop)
     }
 
     /// Waits until the volume is not mounted on any radiator.
-    fn detached(&self) -> Result<()> {
+    fn wait_until_detached(&self) -> Result<()> {
         let began = Instant::now();
         for radiator in self.lab().radiators() {
             let mounted = || {
@@ -211,9 +224,10 @@ impl MailHome {
                     .arg(radiator.dir().join("logs"))
                     .arg(to.join(name)),
             )?;
-            let look = "docker logs thermidor.maison.mail 2>&1; docker exec thermidor.maison.mail \
+
+            let script = "docker logs thermidor.maison.mail 2>&1; docker exec thermidor.maison.mail \
                         sh -c 'cd /srv/mail && find . -type f -ls; postqueue -p; ps -ef' 2>&1 || :";
-            std::fs::write(to.join(format!("{name}.mail")), radiator.run("sh", &["-c", look])?)?;
+            std::fs::write(to.join(format!("{name}.mail")), radiator.run("sh", &["-c", script])?)?;
         }
         Ok(())
     }

@@ -12,8 +12,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use thermidor_lab::client::imap::{Imap, ImapError};
 
-/// Longer than a file system takes to write unsynced data on its own.
-const SETTLE: Duration = Duration::from_secs(6);
+/// This is longer than a file system takes to write unsynced data on its own.
+const WRITEBACK_DELAY: Duration = Duration::from_secs(6);
 const UNPLUG: Fault =
     Fault { kind: FaultKind::Unplug, whose: RadiatorRole::Active, after_ms: 0, lasts_ms: 1_000 };
 
@@ -21,43 +21,48 @@ const UNPLUG: Fault =
 /// cache. Returns everything that differs from the acknowledged state.
 pub fn check_last_acknowledged(test: &str) -> Result<Vec<Finding>> {
     let home = MailHome::form(test)?;
-    let board = SharedState::default();
+    let state = SharedState::default();
     let inbox = || INBOX.to_owned();
     let last = [
         ("stored", Operation::Store(inbox(), "\\Seen", true)),
         ("moved", Operation::Move(inbox(), "Archive".into())),
         ("expunged", Operation::Expunge(inbox())),
     ];
-    let mut found = Vec::new();
+
+    let mut findings = Vec::new();
     for (name, operation) in last {
         let id = format!("{name}@maison.example");
-        act(&home, &board, &id, Operation::Append(inbox(), BTreeSet::from(["\\Flagged"])))?;
-        std::thread::sleep(SETTLE);
-        act(&home, &board, &id, operation)?;
+        act(&home, &state, &id, Operation::Append(inbox(), BTreeSet::from(["\\Flagged"])))?;
+        std::thread::sleep(WRITEBACK_DELAY);
+
+        act(&home, &state, &id, operation)?;
         home.cause_faults(&[UNPLUG], &|text| println!("{name}, then {text}"))?;
         home.wait_until_healed().with_context(|| format!("{name}, then unplugged"))?;
+
         let seen = home.list()?;
-        found = compare(&board.lock().model, &seen, board.now()).findings;
-        println!("{name}, then unplugged: {found:?}");
+        findings = compare(&state.lock().model, &seen, state.now()).findings;
+        println!("{name}, then unplugged: {findings:?}");
     }
-    Ok(found)
+    Ok(findings)
 }
 
 /// Does an operation that must be acknowledged.
-fn act(home: &MailHome, board: &SharedState, id: &str, operation: Operation) -> Result<()> {
+fn act(home: &MailHome, state: &SharedState, id: &str, operation: Operation) -> Result<()> {
     let endpoints = home.endpoints();
     let uid = {
-        let shared = board.lock();
+        let shared = state.lock();
         let copy = shared.model.messages.get(id).and_then(|message| message.copies.get(INBOX));
         copy.and_then(|copy| copy.uid)
     };
+
     let done = home.lab().as_client(|| {
         let mut session = Imap::open(endpoints.imap, USER, PASSWORD)?;
-        Ok::<_, ImapError>(carry_out(board, &mut session, Step::Do(id.to_owned(), uid, operation), 0))
+        Ok::<_, ImapError>(carry_out(state, &mut session, Step::Do(id.to_owned(), uid, operation), 0))
     })?;
-    ensure!(done.map_err(|why| anyhow!("{id}: {why:?}"))?, "{id}: the session was lost");
-    let account = &board.lock().account;
-    let open = account.operations.values().map(|ends| ends[1] + ends[2]).sum::<u64>();
-    ensure!(open == 0, "{id} was not acknowledged");
+    ensure!(done.map_err(|error| anyhow!("{id}: {error:?}"))?, "{id}: the session was lost");
+
+    let account = &state.lock().account;
+    let unacknowledged = account.operations.values().map(|ends| ends[1] + ends[2]).sum::<u64>();
+    ensure!(unacknowledged == 0, "{id} was not acknowledged");
     Ok(())
 }

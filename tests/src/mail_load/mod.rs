@@ -22,16 +22,16 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// Connections that submit mail.
+/// The number of connections that submit mail.
 const SUBMITTERS: u64 = 2;
-/// How long clients work before the next faults, and after the last ones before the home is looked at.
-const QUIET: Duration = Duration::from_millis(1_000);
-/// How long clients may take to finish their current operations, s: longer than any answer may take.
-const GATE_S: u64 = 60;
-/// How long the delivery of accepted messages may take at the end, s.
-const LAST_DELIVERY_S: u64 = 270;
+/// How long clients work before the next faults, and after the last ones before the home is checked.
+const QUIET_PERIOD: Duration = Duration::from_millis(1_000);
+/// How long clients may take to finish their current operations. This is longer than any response may take.
+const GATE_TIMEOUT_S: u64 = 60;
+/// How long the delivery of accepted messages may take at the end.
+const LAST_DELIVERY_TIMEOUT_S: u64 = 270;
 /// If an accepted message is not delivered after this time, logs are kept. Mail itself may be away for half a minute.
-const LATE: Duration = Duration::from_secs(90);
+const LATE_DELIVERY: Duration = Duration::from_secs(90);
 
 /// The length of a run.
 #[derive(Debug, Clone)]
@@ -45,7 +45,7 @@ pub struct Plan {
     pub limit: Duration,
     /// All replicas are checked each time after this many faults, and at the end.
     pub check_every: u64,
-    /// Between two operations of an IMAP session.
+    /// The delay between two operations of an IMAP session.
     pub pause: Duration,
     /// Keep logs even if there are no findings.
     pub keep: bool,
@@ -57,7 +57,7 @@ pub struct Summary {
     took: Duration,
     /// How often each kind of fault happened.
     pub faults: BTreeMap<String, u64>,
-    /// Of each fault that hit mail's radiator with no other beside it: how long clients waited, and the healing.
+    /// For each fault that hit mail's radiator with no other beside it: how long clients waited, and the healing took.
     alone: BTreeMap<String, Vec<(Duration, Duration)>>,
     account: Statistics,
     /// All errors, each with the number of faults until then.
@@ -113,14 +113,16 @@ impl fmt::Display for Summary {
             }
             writeln!(f)?;
         }
+
         for (name, [acknowledged, refused, unknown]) in &self.account.operations {
             writeln!(f, "  {name}: {acknowledged} acknowledged, {refused} refused, {unknown} unknown")?;
         }
-        for (why, times) in &self.account.refusals {
-            writeln!(f, "  refused {times} times: {why}")?;
+        for (reason, times) in &self.account.refusals {
+            writeln!(f, "  refused {times} times: {reason}")?;
         }
         writeln!(f, "  sessions not opened: {}", self.account.not_opened)?;
         writeln!(f, "  acknowledged with a number that was void: {}", self.account.numbers_void)?;
+
         let delivered = self.delivered_twice.len();
         writeln!(
             f,
@@ -150,26 +152,29 @@ impl fmt::Display for Summary {
 pub fn run(plan: &Plan) -> Result<Summary> {
     println!("SEED={}", plan.seed);
     let home = MailHome::form(&plan.name)?;
-    let board = SharedState::default();
+    let state = SharedState::default();
+
     let done = std::thread::scope(|scope| {
         let endpoints = home.endpoints();
         for number in 0..SUBMITTERS {
             let lab = home.lab();
-            let board = &board;
+            let state = &state;
             let seed = plan.seed;
-            scope.spawn(move || lab.as_client(|| clients::submit(board, endpoints, number, seed)));
+            scope.spawn(move || lab.as_client(|| clients::submit(state, endpoints, number, seed)));
         }
         for number in 0..clients::SESSIONS {
             let lab = home.lab();
-            let board = &board;
+            let state = &state;
             let seed = plan.seed;
-            let work = move || clients::use_mailboxes(board, endpoints, number, seed, plan.pause);
+            let work = move || clients::use_mailboxes(state, endpoints, number, seed, plan.pause);
             scope.spawn(move || lab.as_client(work));
         }
-        let done = campaign(plan, &home, &board);
-        board.finish();
+
+        let done = campaign(plan, &home, &state);
+        state.finish();
         done
     });
+
     if done.is_err()
         && let Err(error) = keep(plan, &home, plan.faults)
     {
@@ -187,25 +192,28 @@ fn keep(plan: &Plan, home: &MailHome, faults: u64) -> Result<PathBuf> {
     Ok(kept)
 }
 
-fn campaign(plan: &Plan, home: &MailHome, board: &SharedState) -> Result<Summary> {
+fn campaign(plan: &Plan, home: &MailHome, state: &SharedState) -> Result<Summary> {
     let began = Instant::now();
     let log = |text: &str| println!("{} {:7.1} s  {text}", plan.name, began.elapsed().as_secs_f64());
     let mut summary = Summary { seed: plan.seed, ..Summary::default() };
     let mut caused = 0;
     let mut unchecked = 0;
-    board.resume();
+    state.resume();
+
     for mut faults in Faults::from_seed(plan.seed) {
         if caused >= plan.faults || began.elapsed() > plan.limit {
             break;
         }
+
         faults.truncate(usize::try_from(plan.faults - caused)?);
-        std::thread::sleep(QUIET);
+        std::thread::sleep(QUIET_PERIOD);
         home.cause_faults(&faults, &log).with_context(|| format!("after {caused} faults"))?;
         caused += faults.len() as u64;
         unchecked += faults.len() as u64;
+
         let lifted = Instant::now();
-        // Wait, since the status may still be from before the faults.
-        std::thread::sleep(QUIET);
+        // The status may still be from before the faults.
+        std::thread::sleep(QUIET_PERIOD);
         home.wait_until_healed()
             .with_context(|| format!("after {caused} faults, the last ones {faults:?}"))?;
         let healing = lifted.elapsed();
@@ -213,8 +221,9 @@ fn campaign(plan: &Plan, home: &MailHome, board: &SharedState) -> Result<Summary
         for fault in &faults {
             *summary.faults.entry(fault.kind.to_string()).or_default() += 1;
         }
-        let found = look(plan, home, board, &mut summary, caused, &faults)?;
-        let waited = board.lock().account.last_wait;
+
+        let comparison = compare_mailboxes(plan, home, state, &mut summary, caused, &faults)?;
+        let waited = state.lock().account.last_wait;
         if let [fault] = faults[..]
             && (fault.whose == RadiatorRole::Active || fault.kind.affects_all())
         {
@@ -225,104 +234,122 @@ fn campaign(plan: &Plan, home: &MailHome, board: &SharedState) -> Result<Summary
              {} on their way, {} twice, {} findings",
             waited.as_secs_f64(),
             healing.as_secs_f64(),
-            board.lock().account.acknowledged(),
-            found.present,
-            found.on_their_way,
+            state.lock().account.acknowledged(),
+            comparison.present,
+            comparison.on_their_way,
             summary.twice.len(),
-            found.findings.len(),
+            comparison.findings.len(),
         ));
-        if !found.findings.is_empty() {
+
+        if !comparison.findings.is_empty() {
             // Further faults would only hide the cause.
             break;
         }
         if unchecked >= plan.check_every && caused < plan.faults {
-            check(home, &mut summary)?;
+            check_replicas(home, &mut summary)?;
             unchecked = 0;
         }
-        board.resume();
+        state.resume();
     }
+
+    run_final_checks(plan, home, state, &mut summary)?;
+    summary.account = state.lock().account.clone();
+    summary.took = began.elapsed();
+    Ok(summary)
+}
+
+/// Waits for the last deliveries and checks the replicas, unless there are findings already.
+fn run_final_checks(plan: &Plan, home: &MailHome, state: &SharedState, summary: &mut Summary) -> Result<()> {
     if summary.findings.is_empty() {
-        deliver_all(plan, home, board, &mut summary)?;
+        deliver_all(plan, home, state, summary)?;
     }
     if plan.keep && summary.evidence.is_none() {
         // Copy the logs before they are removed with the containers.
         keep(plan, home, plan.faults)?;
     }
     if summary.findings.is_empty() {
-        check(home, &mut summary)?;
-        look(plan, home, board, &mut summary, 0, &[])?;
+        check_replicas(home, summary)?;
+        compare_mailboxes(plan, home, state, summary, 0, &[])?;
     }
-    summary.account = board.lock().account.clone();
-    summary.took = began.elapsed();
-    Ok(summary)
+    Ok(())
 }
 
 /// Pauses the clients and compares; prints each finding with the message's history.
-fn look(
+fn compare_mailboxes(
     plan: &Plan,
     home: &MailHome,
-    board: &SharedState,
+    state: &SharedState,
     summary: &mut Summary,
     fault: u64,
     latest: &[Fault],
 ) -> Result<Comparison> {
-    ensure!(board.pause(Duration::from_secs(GATE_S)), "a client did not finish its operation in time");
+    ensure!(
+        state.pause(Duration::from_secs(GATE_TIMEOUT_S)),
+        "a client did not finish its operation in time"
+    );
     let seen = home.list()?;
-    let mut shared = board.lock();
+    let mut shared = state.lock();
+
     // An engine that hangs reads no log, so Postfix may stall between a delivery and its note of that. If a client
     // deletes the message meanwhile, nothing proves the delivery, and it is repeated.
     if latest.iter().any(|it| matches!(it.kind, FaultKind::HungEngine | FaultKind::Stop(Process::Engine))) {
         allow_repeated_deliveries(&mut shared.model);
     }
-    let found = compare(&shared.model, &seen, board.now());
+    let comparison = compare(&shared.model, &seen, state.now());
+
     let print_copies = |id: &str| {
         for (name, mailbox) in &seen {
             let copies = mailbox.messages.iter().filter(|copy| copy.id == id);
             copies.for_each(|copy| println!("      now in {name}: {copy:?}"));
         }
     };
-    for finding in &found.findings {
+    for finding in &comparison.findings {
         println!("FOUND {finding:?}");
         let past = finding.message().map_or(&[][..], |id| shared.model.history(id));
         past.iter().for_each(|line| println!("      {line}"));
         finding.message().into_iter().for_each(print_copies);
     }
-    for id in found.twice.difference(&summary.twice) {
+    for id in comparison.twice.difference(&summary.twice) {
         println!("TWICE {id}: {}", shared.model.history(id).join("; "));
         print_copies(id);
     }
-    let is_doubled = !found.delivered_twice.is_subset(&summary.delivered_twice);
-    adopt(&mut shared.model, &seen, &found);
-    summary.delivered_twice.extend(found.delivered_twice.iter().cloned());
-    summary.twice.extend(found.twice.iter().cloned());
-    summary.findings.extend(found.findings.iter().map(|finding| (fault, finding.clone())));
-    summary.present = found.present;
-    summary.oldest = summary.oldest.max(found.oldest);
+
+    let is_doubled = !comparison.delivered_twice.is_subset(&summary.delivered_twice);
+    adopt(&mut shared.model, &seen, &comparison);
+    summary.delivered_twice.extend(comparison.delivered_twice.iter().cloned());
+    summary.twice.extend(comparison.twice.iter().cloned());
+    summary.findings.extend(comparison.findings.iter().map(|finding| (fault, finding.clone())));
+    summary.present = comparison.present;
+    summary.oldest = summary.oldest.max(comparison.oldest);
     drop(shared);
-    if !found.findings.is_empty() || is_doubled || (summary.evidence.is_none() && found.oldest > LATE) {
+
+    if !comparison.findings.is_empty()
+        || is_doubled
+        || (summary.evidence.is_none() && comparison.oldest > LATE_DELIVERY)
+    {
         summary.evidence = Some(keep(plan, home, summary.faults.values().sum())?);
     }
-    Ok(found)
+    Ok(comparison)
 }
 
 /// Waits until everything accepted is in its mailbox.
-fn deliver_all(plan: &Plan, home: &MailHome, board: &SharedState, summary: &mut Summary) -> Result<()> {
+fn deliver_all(plan: &Plan, home: &MailHome, state: &SharedState, summary: &mut Summary) -> Result<()> {
     let began = Instant::now();
     loop {
-        let found = look(plan, home, board, summary, 0, &[])?;
-        if found.on_their_way == 0 || !found.findings.is_empty() {
+        let comparison = compare_mailboxes(plan, home, state, summary, 0, &[])?;
+        if comparison.on_their_way == 0 || !comparison.findings.is_empty() {
             return Ok(());
         }
         ensure!(
-            began.elapsed() < Duration::from_secs(LAST_DELIVERY_S),
+            began.elapsed() < Duration::from_secs(LAST_DELIVERY_TIMEOUT_S),
             "{} accepted messages are never delivered",
-            found.on_their_way
+            comparison.on_their_way
         );
         std::thread::sleep(Duration::from_secs(1));
     }
 }
 
-fn check(home: &MailHome, summary: &mut Summary) -> Result<()> {
+fn check_replicas(home: &MailHome, summary: &mut Summary) -> Result<()> {
     home.detach_and_check().context("a planned detach")?;
     summary.checked += 1;
     Ok(())

@@ -10,7 +10,7 @@ pub const INBOX: &str = "INBOX";
 /// The flags that clients set and remove.
 pub const FLAGS: [&str; 4] = ["\\Answered", "\\Draft", "\\Flagged", "\\Seen"];
 /// How many entries of a message's history are kept, for reports.
-const PAST_MAX: usize = 40;
+const HISTORY_MAX: usize = 40;
 
 /// The outcome of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,13 +35,13 @@ pub enum Origin {
 /// A copy of a message in a mailbox.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Copy {
-    /// Whether it must be there; if false, it may be.
+    /// Whether the copy must be there. If not, it still may be.
     pub must: bool,
-    /// Whether each flag is set; `None`: unknown.
+    /// Whether each flag is set, or `None` if that is unknown.
     pub flags: BTreeMap<&'static str, Option<bool>>,
     /// Its number in the mailbox, if known.
     pub uid: Option<u32>,
-    /// It is the source of a move that was not confirmed, so Dovecot may have noted its removal and do that later.
+    /// Whether the copy is the source of an unconfirmed move. Dovecot may have recorded its removal for later.
     pub is_leaving: bool,
 }
 
@@ -64,7 +64,7 @@ pub struct Message {
     pub at: Duration,
     /// Its copies, by mailbox; it must not be in any other.
     pub copies: BTreeMap<String, Copy>,
-    /// Whether it must be in at least one of them.
+    /// Whether the message must be in at least one mailbox.
     pub somewhere: bool,
     /// Whether a client is using it.
     pub busy: bool,
@@ -72,7 +72,7 @@ pub struct Message {
     pub twice: bool,
     /// The numbers by which clients have used it in the inbox.
     pub inbox_uids: BTreeSet<u32>,
-    /// Its history.
+    /// The message's history.
     pub past: Vec<String>,
 }
 
@@ -117,7 +117,7 @@ pub struct Model {
 impl Model {
     /// Records an outcome; `uid` is the message's new number.
     pub fn record(&mut self, id: &str, done: &Operation, outcome: Outcome, uid: Option<u32>, at: Duration) {
-        let sure = outcome == Outcome::Acknowledged;
+        let is_acknowledged = outcome == Outcome::Acknowledged;
         let message = self.messages.entry(id.to_owned()).or_insert_with(|| Message {
             origin: if *done == Operation::Send { Origin::Sent } else { Origin::Appended },
             at,
@@ -128,45 +128,50 @@ impl Model {
             inbox_uids: BTreeSet::new(),
             past: Vec::new(),
         });
+
         message.at = at;
         message.busy = false;
         message.inbox_uids.extend(message.copies.get(INBOX).and_then(|copy| copy.uid));
-        if message.past.len() == PAST_MAX {
+
+        if message.past.len() == HISTORY_MAX {
             message.past.remove(0);
         }
-        let told = format!("{:.3} s: {done:?} {outcome:?} {uid:?}", at.as_secs_f64());
-        message.past.push(told);
+        let entry = format!("{:.3} s: {done:?} {outcome:?} {uid:?}", at.as_secs_f64());
+        message.past.push(entry);
+
         match done {
             Operation::Send => {
-                message.copies.insert(INBOX.to_owned(), Copy::new(sure, &BTreeSet::new()));
-                message.somewhere = sure;
+                message.copies.insert(INBOX.to_owned(), Copy::new(is_acknowledged, &BTreeSet::new()));
+                message.somewhere = is_acknowledged;
             }
             Operation::Append(to, flags) => {
-                message.copies.insert(to.clone(), Copy { uid, ..Copy::new(sure, flags) });
-                message.somewhere = sure;
+                message.copies.insert(to.clone(), Copy { uid, ..Copy::new(is_acknowledged, flags) });
+                message.somewhere = is_acknowledged;
             }
             Operation::Store(mailbox, flag, set) => {
                 if let Some(copy) = message.copies.get_mut(mailbox) {
                     let before = copy.flags.insert(*flag, Some(*set));
-                    if !sure && before != Some(Some(*set)) {
+                    if !is_acknowledged && before != Some(Some(*set)) {
                         copy.flags.insert(*flag, None);
                     }
                 }
             }
             Operation::Move(from, to) | Operation::Copy(from, to) => {
                 let Some(source) = message.copies.get(from).cloned() else { return };
-                message
-                    .copies
-                    .insert(to.clone(), Copy { must: sure, uid, flags: source.flags, is_leaving: false });
+                message.copies.insert(
+                    to.clone(),
+                    Copy { must: is_acknowledged, uid, flags: source.flags, is_leaving: false },
+                );
                 if let (Operation::Move(..), Some(source)) = (done, message.copies.get_mut(from)) {
-                    (source.must, source.is_leaving) = (false, true);
-                    if sure {
+                    source.must = false;
+                    source.is_leaving = true;
+                    if is_acknowledged {
                         message.copies.remove(from);
                     }
                 }
             }
             Operation::Expunge(mailbox) => {
-                if sure {
+                if is_acknowledged {
                     message.copies.remove(mailbox);
                 } else if let Some(copy) = message.copies.get_mut(mailbox) {
                     copy.must = false;

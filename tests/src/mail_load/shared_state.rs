@@ -18,22 +18,22 @@ pub struct Statistics {
     pub refusals: BTreeMap<String, u64>,
     /// Longest time without any acknowledgement while clients were working.
     pub longest_wait: Duration,
-    /// The same since the last comparison.
+    /// The longest such time since the last comparison.
     pub last_wait: Duration,
     last: Option<Instant>,
 }
 
 impl Statistics {
     /// Records a refusal, without the times in its text.
-    pub fn refused(&mut self, why: &str) {
-        let said = why.split(" (0.").next().unwrap_or(why);
-        let said = said.rsplit_once(" [2").map_or(said, |(said, _)| said);
-        *self.refusals.entry(said.to_owned()).or_default() += 1;
+    pub fn refused(&mut self, reason: &str) {
+        let text = reason.split(" (0.").next().unwrap_or(reason);
+        let text = text.rsplit_once(" [2").map_or(text, |(text, _)| text);
+        *self.refusals.entry(text.to_owned()).or_default() += 1;
     }
 
     /// Number of all acknowledged operations.
     pub fn acknowledged(&self) -> u64 {
-        self.operations.values().map(|ends| ends[0]).sum()
+        self.operations.values().map(|counts| counts[0]).sum()
     }
 }
 
@@ -77,7 +77,7 @@ impl SharedState {
         self.shared.lock()
     }
 
-    /// Waits at the gate, then begins an operation; false if the clients must stop.
+    /// Waits at the gate, then begins an operation. Returns false if the clients must stop.
     pub fn begin(&self) -> bool {
         let mut shared = self.lock();
         while shared.paused && !shared.over {
@@ -100,6 +100,7 @@ impl SharedState {
         let now = self.now();
         let mut shared = self.lock();
         shared.model.record(id, done, outcome, uid, now);
+
         let name = match done {
             Operation::Send => "send",
             Operation::Append(..) => "append",
@@ -121,7 +122,8 @@ impl SharedState {
     pub fn resume(&self) {
         let mut shared = self.lock();
         shared.paused = false;
-        (shared.account.last, shared.account.last_wait) = (Some(Instant::now()), Duration::ZERO);
+        shared.account.last = Some(Instant::now());
+        shared.account.last_wait = Duration::ZERO;
         drop(shared);
         self.changed.notify_all();
     }

@@ -17,13 +17,13 @@ use thermidor_lab::command::output;
 use thermidor_lab::home::Home;
 use thermidor_lab::{Lab, Options, Radiator};
 
-/// A request that takes longer counts as not confirmed, s.
-const REQUEST_MAX_S: &str = "3";
+/// A request that takes longer counts as not confirmed.
+const REQUEST_TIMEOUT_S: &str = "3";
 const DISK_MIB: u64 = 4096;
 const UPLOAD_BYTES: usize = 20_000;
-/// So many requests to each app are confirmed before a power cut.
-const BEFORE_CUT: usize = 24;
-/// The pause after a request has failed.
+/// This many requests to each app are confirmed before a power cut.
+const REQUESTS_BEFORE_CUT: usize = 24;
+/// The delay after a request has failed.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The site of [`PLAIN_APP`].
@@ -37,9 +37,9 @@ pub struct UploadApp {
     pub port: u16,
 }
 
-/// It has the defaults.
+/// An app with the default settings.
 pub const PLAIN_APP: UploadApp = UploadApp { name: "plain", port: 8001 };
-/// It is declared with `hold_replies: false`.
+/// An app that is declared with `hold_replies: false`.
 pub const UNHELD_APP: UploadApp = UploadApp { name: "unheld", port: 8002 };
 
 /// How a client reaches its app.
@@ -66,7 +66,7 @@ pub fn form_for_uploads(test: &str) -> Result<Home> {
     Ok(home)
 }
 
-/// The same with that program, and with a disk for each radiator.
+/// Like [`form_for_uploads`], with that program, and with a disk for each radiator.
 pub fn form_with_disks(test: &str, program: &Path) -> Result<Home> {
     let name = format!("{test}-{}", std::process::id());
     let options = Options { binary: program.into(), disk_mib: Some(DISK_MIB), ..options_with_stand_ins()? };
@@ -95,6 +95,7 @@ fn write_upload_projects(home: &Home) -> Result<()> {
     volumes: [ './proxy.py:/proxy.py:ro' ]
 networks: { default: { name: proxy } }
 ";
+
     for (path, text) in [
         ("uploads/compose.yaml", alone),
         ("uploads/server.py", include_str!("server.py")),
@@ -135,17 +136,17 @@ impl UploadApp {
         let request = format!("PUT /{path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len());
         stream.write_all(request.as_bytes())?;
 
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response)?;
         ensure!(
-            answer.starts_with("HTTP/1.0 200") && answer.ends_with("done"),
-            "{} answers {answer:?}",
+            response.starts_with("HTTP/1.0 200") && response.ends_with("done"),
+            "{} answers {response:?}",
             self.name
         );
         Ok(())
     }
 
-    /// Empty if the app does not have it.
+    /// Returns the contents of a path, which are empty if the app does not have it.
     pub fn download(self, home: &Home, path: &str) -> Result<String> {
         let to = SocketAddr::from((home.lab.floating(), self.port));
         let path = format!("/{path}");
@@ -160,7 +161,7 @@ impl UploadApp {
 pub struct Uploader {
     pub app: UploadApp,
     pub way: Way,
-    /// Those of `server.py` that it uploads to, beside renaming and deleting files.
+    /// The stores of `server.py` that the client uploads to, besides renaming and deleting files.
     pub stores: &'static [&'static str],
 }
 
@@ -197,7 +198,7 @@ impl Uploader {
     /// Succeeds if the app has confirmed the change.
     fn send(self, home: &Home, active: &str, change: &Change) -> Result<()> {
         let there = home.lab.radiator(active)?.address();
-        let elsewhere = home.lab.radiator(another(active)?)?.address();
+        let elsewhere = home.lab.radiator(other_radiator(active)?)?.address();
         let origin = match self.way {
             Way::Direct => format!("http://{there}:{}", self.app.port),
             Way::Tunnel => format!("http://{elsewhere}:{}", self.app.port),
@@ -207,10 +208,10 @@ impl Uploader {
 
         let mut curl = home.lab.client("curl");
         curl.args(["--silent", "--show-error", "--fail", "--insecure", "--noproxy", "*"]);
-        curl.args(["--max-time", REQUEST_MAX_S, "--resolve", &format!("{SITE}:443:{elsewhere}")]);
+        curl.args(["--max-time", REQUEST_TIMEOUT_S, "--resolve", &format!("{SITE}:443:{elsewhere}")]);
         curl.args(["--request", change.method, "--data-raw", &change.body]);
-        let answer = output(curl.arg(format!("{origin}/{}", change.path)))?;
-        ensure!(answer == "done", "{} answers {answer:?}", self.app.name);
+        let response = output(curl.arg(format!("{origin}/{}", change.path)))?;
+        ensure!(response == "done", "{} answers {response:?}", self.app.name);
         Ok(())
     }
 
@@ -230,7 +231,7 @@ impl Uploader {
                     break;
                 }
                 if self.send(home, active, &change).is_err() {
-                    // Without an answer both outcomes are right.
+                    // Without a response both outcomes are right.
                     expected.remove(&change.path);
                     std::thread::sleep(RETRY_DELAY);
                     break;
@@ -243,7 +244,7 @@ impl Uploader {
     }
 }
 
-fn another(active: &str) -> Result<&'static str> {
+fn other_radiator(active: &str) -> Result<&'static str> {
     RADIATORS.into_iter().find(|name| *name != active).context("there is no other radiator")
 }
 
@@ -255,7 +256,7 @@ pub fn cut_power_under_uploads<const N: usize>(
     uploaders: [Uploader; N],
     round: usize,
 ) -> Result<Vec<CutOutcome>> {
-    home.switch_to(another(active)?);
+    home.switch_to(other_radiator(active)?);
     let home = &*home;
     let is_over = AtomicBool::new(false);
     let counts = uploaders.map(|_| AtomicUsize::new(0));
@@ -265,13 +266,15 @@ pub fn cut_power_under_uploads<const N: usize>(
         let clients: Vec<_> = (uploaders.iter().zip(&counts))
             .map(|(uploader, count)| scope.spawn(move || uploader.run(home, active, round, count, is_over)))
             .collect();
+
         // Each round is cut after another kind of request.
-        let wanted = BEFORE_CUT + round;
+        let wanted = REQUESTS_BEFORE_CUT + round;
         let cut = eventually("uploads", || {
             ensure!(counts.iter().all(|count| count.load(Ordering::Relaxed) >= wanted), "{counts:?}");
             Ok(())
         })
         .and_then(|()| Ok(home.lab.radiator(active)?.power_off()?));
+
         is_over.store(true, Ordering::Relaxed);
         (cut, clients.into_iter().map(|client| client.join()).collect::<Vec<_>>())
     });
