@@ -13,14 +13,16 @@ use thermidor_tests::mail_load::{Plan, run};
 
 /// The seed of the short form, unless `SEED` is set.
 const SEED: u64 = 1;
-/// Enough for each kind of fault.
+/// The number of faults in the short form, which is enough for each kind to occur.
 const FAULTS: u64 = 43;
 const LIMIT: Duration = Duration::from_secs(15 * 60);
+
 /// All replicas are checked each time after this many faults.
-const CHECK_EVERY: u64 = 20;
-/// Between two operations of an IMAP session, in a home that has the computer to itself, and in one beside others.
-const PAUSE: Duration = Duration::from_millis(25);
-const PAUSE_BESIDE: Duration = Duration::from_millis(100);
+const FAULTS_PER_CHECK: u64 = 20;
+/// The delay between two operations of an IMAP session, if the home has the computer to itself.
+const OPERATION_DELAY: Duration = Duration::from_millis(25);
+/// The same delay, if several homes share the computer.
+const SHARED_OPERATION_DELAY: Duration = Duration::from_millis(100);
 
 fn setting(name: &str) -> Result<Option<u64>> {
     match std::env::var(name) {
@@ -39,14 +41,16 @@ fn plans() -> Result<Vec<Plan>> {
         (None, Some(_)) => Duration::MAX,
         (None, None) => LIMIT,
     };
-    let labs = kills.and(setting("LABS")?).unwrap_or(1).max(1);
+    let requested_labs = setting("LABS")?;
+    let labs = if kills.is_some() { requested_labs.unwrap_or(1).max(1) } else { 1 };
+
     let plan = |lab| Plan {
         name: format!("mail-kills-{lab}"),
         seed: seed + lab,
         faults: kills.unwrap_or(FAULTS).div_ceil(labs),
         limit,
-        check_every: CHECK_EVERY,
-        pause: if labs == 1 { PAUSE } else { PAUSE_BESIDE },
+        check_every: FAULTS_PER_CHECK,
+        pause: if labs == 1 { OPERATION_DELAY } else { SHARED_OPERATION_DELAY },
         keep: kills.is_some(),
     };
     Ok((0..labs).map(plan).collect())
@@ -59,6 +63,7 @@ fn nothing_acknowledged_is_lost_whatever_fails_under_load() {
             scope.spawn(move || {
                 let summary = run(&plan).unwrap();
                 println!("{summary}");
+
                 let findings = &summary.findings;
                 ensure_kept(findings.is_empty(), || format!("{} findings: {findings:?}", findings.len()))
                     .unwrap();
@@ -71,8 +76,8 @@ fn nothing_acknowledged_is_lost_whatever_fails_under_load() {
 
 #[test]
 fn the_last_thing_acknowledged_before_a_plug_is_pulled_is_there() {
-    let found = check_last_acknowledged("last-words").unwrap();
-    ensure_kept(found.is_empty(), || format!("{found:?}")).unwrap();
+    let findings = check_last_acknowledged("last-words").unwrap();
+    ensure_kept(findings.is_empty(), || format!("{findings:?}")).unwrap();
 }
 
 #[test]

@@ -4,7 +4,7 @@ use super::root;
 use std::collections::BTreeSet;
 use std::fs;
 
-/// The product's crates, each with those that it may use. It may also use whatever those may.
+/// The product's crates, each with the crates that it may use. It may also use their dependencies.
 const ARROWS: [(&str, &[&str]); 37] = [
     ("model", &[]),
     ("yaml", &["model"]),
@@ -51,7 +51,7 @@ const ARROWS: [(&str, &[&str]); 37] = [
     ("supervisor", &["cli", "mail", "work", "backups", "page"]),
 ];
 
-/// What only tests and benchmarks use. An edit of a feature does not build the lab or the tests again.
+/// The crates that only tests and benchmarks use. An edit of a feature does not build the lab or the tests again.
 const TOOLS: [(&str, &[&str]); 6] = [
     ("testing", &["raft", "backup"]),
     ("lab", &["cli"]),
@@ -82,16 +82,16 @@ fn name_of(folder: &str) -> String {
 /// The packages in a manifest's tables `dependencies` or `dev-dependencies`.
 fn dependencies<'m>(manifest: &'m str, kind: &str) -> BTreeSet<&'m str> {
     let mut inside = false;
-    let mut found = BTreeSet::new();
+    let mut packages = BTreeSet::new();
     for line in manifest.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
         if let Some(table) = line.strip_prefix('[').and_then(|l| l.strip_suffix(']')) {
             inside = table.rsplit('.').next() == Some(kind);
-            found.extend(table.strip_prefix(kind).and_then(|rest| rest.strip_prefix('.')));
+            packages.extend(table.strip_prefix(kind).and_then(|rest| rest.strip_prefix('.')));
         } else if inside {
-            found.extend(line.split(['.', ' ', '=']).next());
+            packages.extend(line.split(['.', ' ', '=']).next());
         }
     }
-    found
+    packages
 }
 
 fn may_use(user: &str, used: &str) -> bool {
@@ -104,13 +104,15 @@ fn every_arrow_points_the_way_the_design_says() {
     let mut wrong = Vec::new();
     for folder in members() {
         let manifest = fs::read_to_string(root().join(&folder).join("Cargo.toml")).unwrap();
-        for (kind, besides) in [("dependencies", &[][..]), ("dev-dependencies", &FOR_ALL_TESTS)] {
+        for (kind, also_allowed) in [("dependencies", &[][..]), ("dev-dependencies", &FOR_ALL_TESTS)] {
             let ours =
                 dependencies(&manifest, kind).into_iter().filter_map(|name| name.strip_prefix("thermidor-"));
-            let others = ours.filter(|used| !besides.contains(used) && !may_use(&name_of(&folder), used));
+            let others =
+                ours.filter(|used| !also_allowed.contains(used) && !may_use(&name_of(&folder), used));
             wrong.extend(others.map(|used| format!("{folder} uses {used}")));
         }
     }
+
     assert_eq!(wrong, Vec::<String>::new());
     assert_eq!(members().len(), ARROWS.len() + TOOLS.len());
 }
@@ -120,6 +122,7 @@ fn a_forbidden_arrow_would_be_seen_however_it_is_written() {
     let manifest = "[dependencies]\nserde = \"1\"\nthermidor-raft.workspace = true\n\
         [dev-dependencies]\nthermidor-yaml = { path = \"../yaml\" }\n\
         [dependencies.thermidor-heat]\npath = \"../heat\"\n";
+
     assert_eq!(dependencies(manifest, "dependencies"), ["serde", "thermidor-heat", "thermidor-raft"].into());
     assert!(may_use("supervisor", "model") && !may_use("cli", "radiator") && !may_use("radiator", "heat"));
 }
@@ -129,13 +132,14 @@ fn one_package_depends_on_every_library() {
     let workspace = workspace();
     let manifest = fs::read_to_string(root().join("tests/libraries/Cargo.toml")).unwrap();
     let table = workspace.split_once("[workspace.dependencies]").unwrap().1.split("\n[").next().unwrap();
+
     let names = table.lines().filter_map(|line| Some(line.split_once(" = ")?.0));
     let libraries: BTreeSet<&str> =
         names.filter(|name| !name.starts_with(['#', ' ']) && !name.starts_with("thermidor-")).collect();
     assert_eq!(dependencies(&manifest, "dependencies"), libraries);
 }
 
-/// With it, every client of reqwest would use OpenSSL, and the package would need that.
+/// With native-tls, every client of reqwest would use OpenSSL, and the package would need that library.
 #[test]
 fn no_library_brings_native_tls() {
     assert!(!fs::read_to_string(root().join("Cargo.lock")).unwrap().contains("native-tls"));

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 const DELETING: [&str; 5] = ["volume rm", "rm -r`", "--delete-data", "down --volumes", "system prune"];
 
-/// The files that may name them, and why.
+/// The files that may name such a command, each with its reason.
 const ALLOWED: [(&str, &str); 15] = [
     ("model/src/refusal/member.rs", "it says first how to keep the data"),
     ("supervisor/api/src/status/behind.rs", "it says first how to keep the data of a removed service"),
@@ -33,15 +33,17 @@ fn no_hint_proposes_deleting_data_where_something_else_helps() {
     // Nobody sees the refusals of an old log's replay.
     let is_silent = |path: &str| path.starts_with("lab/") || path.starts_with("migrate/format11/");
     let is_shipped = |path: &str| path.contains("/src/") && !is_silent(path) && !path.contains("tests");
+
     let mut naming = BTreeSet::new();
     for (path, text) in rust() {
         let path = path.display().to_string();
         // A string may go on in the next line.
-        let words = code(&text).replace("\\\n", " ").split_whitespace().collect::<Vec<_>>().join(" ");
-        if is_shipped(&path) && DELETING.iter().any(|command| words.contains(command)) {
+        let joined = code(&text).replace("\\\n", " ").split_whitespace().collect::<Vec<_>>().join(" ");
+        if is_shipped(&path) && DELETING.iter().any(|command| joined.contains(command)) {
             naming.insert(path);
         }
     }
+
     let allowed: BTreeSet<String> = ALLOWED.iter().map(|(path, _)| (*path).to_owned()).collect();
     assert_eq!(naming, allowed, "name a way that keeps the data, or add the file with its reason");
 }

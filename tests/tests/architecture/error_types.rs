@@ -10,20 +10,22 @@ fn public_signatures(text: &str) -> Vec<String> {
     starts.map(|rest| rest.split('{').next().unwrap_or(rest).split_whitespace().collect()).collect()
 }
 
-/// What stands between the bracket at the beginning of a text and its partner, split at the commas of that level, and the
-/// text after it.
+/// Splits what stands between the text's opening bracket and its partner at the commas of that level. Returns the
+/// parts and the text after the closing bracket.
 fn bracketed(text: &str) -> (Vec<&str>, &str) {
     let mut depth = 0;
     let mut from = 1;
     let mut parts = Vec::new();
-    for (at, sign) in text.char_indices() {
-        match sign {
+
+    for (at, character) in text.char_indices() {
+        match character {
             '(' | '<' | '[' => depth += 1,
             '>' if text[..at].ends_with('-') => {}
             ')' | '>' | ']' => depth -= 1,
             _ => {}
         }
-        if depth == 0 || (depth == 1 && sign == ',') {
+
+        if depth == 0 || (depth == 1 && character == ',') {
             parts.push(&text[from..at]);
             from = at + 1;
         }
@@ -31,6 +33,7 @@ fn bracketed(text: &str) -> (Vec<&str>, &str) {
             break;
         }
     }
+
     (parts, &text[from..])
 }
 
@@ -40,6 +43,7 @@ fn fails_with_a_string(signature: &str) -> bool {
     while rest.starts_with(['<', '(']) {
         rest = bracketed(rest).1;
     }
+
     let returned = rest.split("where").next().unwrap_or(rest);
     let mut results = returned.match_indices("Result<").map(|(at, _)| &returned[at + "Result".len()..]);
     results.any(|result| bracketed(result).0.get(1) == Some(&"String"))
@@ -52,12 +56,14 @@ fn no_public_function_fails_with_a_string() {
     let is_product = |path: &std::path::Path| {
         !path.starts_with("tests") && !path.starts_with("lab") && path.iter().any(|part| part == "src")
     };
+
     for (path, text) in rust().filter(|(path, _)| is_product(path)) {
         let signatures = public_signatures(&text);
         seen += signatures.len();
         let failing = signatures.into_iter().filter(|signature| fails_with_a_string(signature));
         untyped.extend(failing.map(|signature| format!("{}: {signature}", path.display())));
     }
+
     assert!(seen > 500, "only {seen} functions were found");
     assert_eq!(untyped, Vec::<String>::new());
 }

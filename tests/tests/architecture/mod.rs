@@ -11,7 +11,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Names of crates and modules that do not describe their contents.
-const EMPTY_WORDS: [&str; 12] =
+const MEANINGLESS_NAMES: [&str; 12] =
     ["util", "utils", "common", "helper", "helpers", "misc", "words", "look", "found", "said", "left", "way"];
 
 /// Files of the daemon that put its parts together, start its tasks or pass requests on. Every other file gets the parts
@@ -22,7 +22,7 @@ const COMPOSITION: [&str; 6] =
 /// People write these requests, and a misspelt field must not be ignored.
 const API_BODIES: &str = "supervisor/page/src/api/table.rs";
 
-/// Its types are published in the schema of home.yaml under these names.
+/// The types in this folder are published in the schema of home.yaml under their names.
 const PUBLISHED: &str = "model/yaml/src/schema";
 
 /// People change the simulated rooms in a file.
@@ -33,7 +33,7 @@ fn root() -> PathBuf {
     tests.parent().unwrap().to_owned()
 }
 
-fn files(dir: &Path, found: &mut Vec<PathBuf>) {
+fn collect_files(dir: &Path, paths: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(dir).unwrap().flatten() {
         let path = entry.path();
         let name = entry.file_name().to_string_lossy().into_owned();
@@ -42,18 +42,18 @@ fn files(dir: &Path, found: &mut Vec<PathBuf>) {
             continue;
         }
         if path.is_dir() {
-            files(&path, found);
+            collect_files(&path, paths);
         } else {
-            found.push(path);
+            paths.push(path);
         }
     }
 }
 
 fn tree() -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    files(&root(), &mut found);
-    found.sort();
-    found
+    let mut paths = Vec::new();
+    collect_files(&root(), &mut paths);
+    paths.sort();
+    paths
 }
 
 fn rust() -> impl Iterator<Item = (PathBuf, String)> {
@@ -81,7 +81,7 @@ fn no_folder_or_file_has_a_meaningless_name() {
     let hidden: Vec<_> = rust()
         .filter(|(path, _)| {
             let parts = path.components().map(|part| part.as_os_str().to_string_lossy().into_owned());
-            parts.into_iter().any(|part| EMPTY_WORDS.contains(&part.trim_end_matches(".rs")))
+            parts.into_iter().any(|part| MEANINGLESS_NAMES.contains(&part.trim_end_matches(".rs")))
         })
         .map(|(path, _)| path)
         .collect();
@@ -97,11 +97,12 @@ fn defined_type(line: &str) -> Option<&str> {
         Some(rest) => rest.trim_start(),
         None => line,
     };
+
     let kinds = ["struct ", "enum ", "trait ", "type ", "union "];
     // An indented `type` is usually an associated type, whose name the trait chooses.
     let mut kinds = kinds.iter().filter(|kind| !is_nested || **kind != "type ");
     let rest = kinds.find_map(|kind| line.strip_prefix(kind))?;
-    // A macro's `$name` is none.
+    // A macro's `$name` is not a type's name.
     rest.split(|c: char| !c.is_alphanumeric() && c != '_').next().filter(|name| !name.is_empty())
 }
 
@@ -114,6 +115,7 @@ fn a_type_name_stands_once_in_a_crate() {
             places.entry((source.to_owned(), name.to_owned())).or_default().push(path.clone());
         }
     }
+
     assert!(places.len() > 500, "only {} types were found", places.len());
     places.retain(|_, files| files.len() > 1);
     assert_eq!(places, BTreeMap::new());
@@ -126,6 +128,7 @@ fn only_what_starts_tasks_or_passes_requests_on_sees_the_whole_daemon() {
         // This is the trait of anyhow.
         !line.contains("Context as _") && line.split(|c| !is_word(c)).any(|word| word == "Context")
     };
+
     let mut seen = 0;
     let mut reaching = Vec::new();
     for (path, text) in rust() {
@@ -138,6 +141,7 @@ fn only_what_starts_tasks_or_passes_requests_on_sees_the_whole_daemon() {
             reaching.push(path);
         }
     }
+
     assert!(seen > 15, "only {seen} files were found");
     assert_eq!(reaching, Vec::<PathBuf>::new(), "take the parts that are used, not `Context`");
 }
@@ -155,6 +159,7 @@ fn the_modules_of_backup_use_one_another_in_no_circle() {
         let used = paths.filter_map(|path| path.split(|c: char| !c.is_alphanumeric() && c != '_').next());
         uses.entry(module.clone()).or_default().extend(used.filter(|it| *it != module).map(str::to_owned));
     }
+
     assert!(uses["job"].contains("vault"), "{uses:?}");
 
     // Whatever remains is in a circle, or uses one.
@@ -191,14 +196,15 @@ fn unsafe_code_is_forbidden_or_the_crate_says_why_not() {
         for file in ["lib.rs", "main.rs"] {
             let path = root().join(&name).join("src").join(file);
             let Ok(text) = fs::read_to_string(&path) else { continue };
-            let said =
+            let is_declared =
                 text.contains("#![forbid(unsafe_code)]") || text.contains("Unsafe code is allowed here");
-            if !said {
+            if !is_declared {
                 open.push(format!("{name}/src/{file}"));
             }
         }
     }
     assert_eq!(open, Vec::<String>::new());
+
     let used: Vec<_> = rust()
         .filter(|(path, _)| path != Path::new(file!()))
         .filter(|(_, text)| text.lines().any(|l| !l.trim_start().starts_with("//") && l.contains("unsafe {")))

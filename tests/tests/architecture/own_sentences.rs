@@ -27,13 +27,14 @@ fn searches_for_words(code: &str) -> bool {
     })
 }
 
-/// The files of model and program that do something, other than those that may.
+/// Returns the files of the model and the program whose code satisfies `does`, except the `allowed` ones.
 fn files_that(does: impl Fn(&str) -> bool, allowed: &[&str]) -> Vec<String> {
     let is_judged = |path: &str| {
         let is_own = (path.starts_with("model/") || path.starts_with("supervisor/"))
             && !path.starts_with("model/yaml");
         is_own && path.contains("/src/") && !path.contains("test")
     };
+
     let all = rust().map(|(path, text)| (path.display().to_string(), text));
     all.filter(|(path, _)| is_judged(path) && !allowed.contains(&path.as_str()))
         .filter(|(_, text)| does(&code(text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default())))
@@ -61,10 +62,10 @@ fn the_state_machine_formats_no_sentence() {
         makes_sentences(r#"format!("{name} has left")"#) && !makes_sentences(r#"format!("mail/{name}")"#)
     );
 
-    let mut found = files_that(makes_sentences, &[]);
+    let mut offenders = files_that(makes_sentences, &[]);
     let is_of_state_machine = |path: &String| {
         ["apply", "event", "notification"].iter().any(|it| path.starts_with(&format!("model/src/{it}/")))
     };
-    found.retain(is_of_state_machine);
-    assert_eq!(found, [""; 0], "record a value, and word it where it is shown");
+    offenders.retain(is_of_state_machine);
+    assert_eq!(offenders, [""; 0], "record a value, and word it where it is shown");
 }

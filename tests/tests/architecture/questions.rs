@@ -4,10 +4,10 @@
 use super::{code, rust};
 use std::collections::BTreeSet;
 
-const LOOKING: [&str; 5] =
+const TERMINAL_CHECKS: [&str; 5] =
     ["stdin().is_terminal", "stdin.is_terminal", "can_ask()", ".is_asked()", ".only_if_watched()"];
 
-/// The files of the command line that may look, and why.
+/// The files of the command line that may check for a terminal, each with its reason.
 const ALLOWED: &[(&str, &str)] = &[
     ("console/question.rs", "it is the place that asks"),
     ("console/secret_input.rs", "a person types unseen and twice, and a script pipes"),
@@ -32,17 +32,18 @@ const ALLOWED: &[(&str, &str)] = &[
 
 #[test]
 fn a_terminal_changes_how_a_command_asks_and_not_what_it_may_do() {
-    let mut looking = BTreeSet::new();
+    let mut checking = BTreeSet::new();
     for (path, text) in rust() {
         let Ok(file) = path.strip_prefix("supervisor/cli/src") else { continue };
         let code = code(&text);
-        if LOOKING.iter().any(|call| code.contains(call)) {
-            looking.insert(file.display().to_string());
+        if TERMINAL_CHECKS.iter().any(|call| code.contains(call)) {
+            checking.insert(file.display().to_string());
         }
     }
+
     let allowed: BTreeSet<String> = ALLOWED.iter().map(|(file, _)| (*file).to_owned()).collect();
     assert_eq!(
-        looking, allowed,
+        checking, allowed,
         "ask with `ensure_confirmed` unless `--yes` is given, or add the file with its reason"
     );
 }

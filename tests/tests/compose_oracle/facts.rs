@@ -29,7 +29,7 @@ impl Facts {
         self.0.insert(path.to_owned(), text);
     }
 
-    /// A line for each fact in which these, Thermidor's, differ from those of Docker Compose.
+    /// Returns a line for each fact in which Thermidor's facts (`self`) differ from those of Docker Compose.
     pub fn differences(&self, theirs: &Self) -> Vec<String> {
         let paths: BTreeSet<&String> = self.0.keys().chain(theirs.0.keys()).collect();
         let shown =
@@ -41,7 +41,7 @@ impl Facts {
     }
 }
 
-/// A number is the same as its text: Docker Compose prints sizes in quotes.
+/// Returns a value as text. A number equals its text, because Docker Compose prints sizes in quotes.
 pub fn text(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
@@ -74,6 +74,7 @@ fn a_missing_or_other_value_is_a_difference_and_a_default_is_none() {
     let mut theirs = Facts::default();
     ours.put("db", json!({ "tty": false, "dns": [], "size": 64, "user": "a", "variables": { "EMPTY": "" } }));
     theirs.put("db", json!({ "size": "64", "user": "b", "init": true }));
+
     assert_eq!(
         ours.differences(&theirs),
         [

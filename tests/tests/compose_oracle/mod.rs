@@ -26,6 +26,7 @@ fn unpack(into: &Path) -> Result<Vec<Project>> {
                 content.lines().try_for_each(|line| project.set(line))?;
                 continue;
             }
+
             let path = project.folder.join(name);
             fs::create_dir_all(path.parent().context("its folder")?)?;
             fs::write(path, format!("{}\n", content.trim_end()))?;
@@ -41,6 +42,7 @@ fn projects_are_read_and_refused_as_by_docker_compose() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let projects = unpack(&fs::canonicalize(folder.path())?)?;
     assert!(projects.len() > 20);
+
     let mut wrong = Vec::new();
     for project in projects {
         let verdict = project.compare(&oracle)?;
@@ -53,6 +55,7 @@ fn projects_are_read_and_refused_as_by_docker_compose() -> Result<()> {
             wrong.push(format!("{}: {verdict}", project.name()));
         }
     }
+
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     Ok(())
 }
@@ -62,6 +65,7 @@ fn the_examples_are_read_as_by_docker_compose() -> Result<()> {
     let oracle = pinned_program("docker-compose")?;
     let examples = compose_files(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/apps")))?;
     assert!(!examples.is_empty());
+
     for file in examples {
         let mut project = Project::of(&file)?;
         for (name, value) in [("DB_PASSWORD", "warm"), ("STICK", "/dev/ttyUSB0")] {
@@ -79,6 +83,7 @@ fn corpus() -> Result<()> {
     let folder = std::env::var("CORPUS").context("set CORPUS to a folder of Compose projects")?;
     let oracle = pinned_program("docker-compose")?;
     let all = compose_files(Path::new(&folder))?;
+
     let mut counts = BTreeMap::new();
     let mut valid = 0_u32;
     let mut equal = 0_u32;
@@ -94,6 +99,7 @@ fn corpus() -> Result<()> {
             with_socket += u32::from(project.names_the_socket());
         }
     }
+
     ensure!(valid > 0, "Docker Compose reads none of the {} files below {folder}", all.len());
     println!();
     counts.iter().for_each(|(summary, count)| println!("{count:6} {summary}"));
@@ -105,9 +111,9 @@ fn corpus() -> Result<()> {
     Ok(())
 }
 
-/// The YAML files with `services:` or `include:` at their top, but for override files.
+/// Returns the YAML files with `services:` or `include:` at their top level, except override files.
 fn compose_files(folder: &Path) -> Result<Vec<PathBuf>> {
-    let mut found = Vec::new();
+    let mut paths = Vec::new();
     for (path, _) in files(&fs::canonicalize(folder).with_context(|| folder.display().to_string())?)? {
         let is_yaml = path.extension().is_some_and(|end| end == "yaml" || end == "yml");
         if is_yaml && !path.to_string_lossy().contains(".override.") {
@@ -118,10 +124,11 @@ fn compose_files(folder: &Path) -> Result<Vec<PathBuf>> {
                     .any(|key| line.trim_start_matches('\u{feff}').starts_with(key))
             };
             if String::from_utf8_lossy(&bytes).lines().any(is_top) {
-                found.push(path);
+                paths.push(path);
             }
         }
     }
-    found.sort();
-    Ok(found)
+
+    paths.sort();
+    Ok(paths)
 }

@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use thermidor_yaml::{HOME_FOLDER_VARIABLE, parse, parse_env_file};
 
-/// What `~` is to both.
+/// The folder that `~` stands for in both readers.
 const HOME: &str = "/home/anna";
 
 pub struct Project {
-    /// Absolute, without links.
+    /// The project's folder, as an absolute path without links.
     pub folder: PathBuf,
-    /// Relative to the folder; `.`: those with the usual names.
+    /// The Compose files, relative to the folder. `.` stands for the files with the usual names.
     files: Vec<String>,
     profiles: Vec<String>,
     env_file: Option<String>,
@@ -27,10 +27,10 @@ pub struct Project {
 pub enum Verdict {
     Equal,
     Different(Vec<String>),
-    /// By Thermidor only.
+    /// Only Thermidor refuses the project.
     Refused(String),
     OracleRefuses {
-        why: String,
+        reason: String,
         is_accepted: bool,
     },
 }
@@ -52,7 +52,7 @@ impl fmt::Display for Verdict {
         let details = match self {
             Self::Equal => String::new(),
             Self::Different(lines) => lines.join("\n"),
-            Self::Refused(why) | Self::OracleRefuses { why, .. } => why.clone(),
+            Self::Refused(reason) | Self::OracleRefuses { reason, .. } => reason.clone(),
         };
         f.write_str(self.summary())?;
         details.lines().try_for_each(|line| write!(f, "\n    {line}"))
@@ -70,7 +70,7 @@ impl Project {
         })
     }
 
-    /// Takes a line of a file `options`.
+    /// Applies one line of a project's `options` section.
     pub fn set(&mut self, line: &str) -> Result<()> {
         let words = |text: &str| text.split(' ').map(str::to_owned).collect::<Vec<_>>();
         match line.split_once(": ") {
@@ -107,6 +107,7 @@ impl Project {
         if self.names_the_socket() {
             entry["docker_socket"] = json!("root-on-every-radiator");
         }
+
         format!(
             "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\napps:\n  app: {entry}\n"
         )
@@ -122,7 +123,8 @@ impl Project {
         command
     }
 
-    /// A file that is missing or wrong gives none; the readers say what follows from that.
+    /// Returns the variables together with those of the env file. A missing or invalid file adds none; the readers
+    /// report what follows from that.
     fn variables_with_env_file(&self) -> BTreeMap<String, String> {
         let path = self.folder.join(self.env_file.as_deref().unwrap_or(".env"));
         let text = std::fs::read_to_string(path).unwrap_or_default();
@@ -140,23 +142,27 @@ impl Project {
         let mut variables = self.variables.clone();
         variables.insert(HOME_FOLDER_VARIABLE.to_owned(), above.display().to_string());
         let parsed = parse(&self.home_yaml(), "home.yaml", &variables, &read);
+
         let printed = self.oracle_command(oracle).output().context("start Docker Compose")?;
         if !printed.status.success() {
-            let why = String::from_utf8_lossy(&printed.stderr);
-            let errors: Vec<&str> = why.lines().filter(|line| !line.contains("level=warning")).collect();
-            return Ok(Verdict::OracleRefuses { why: errors.join("\n"), is_accepted: parsed.is_ok() });
+            let reason = String::from_utf8_lossy(&printed.stderr);
+            let errors: Vec<&str> = reason.lines().filter(|line| !line.contains("level=warning")).collect();
+            return Ok(Verdict::OracleRefuses { reason: errors.join("\n"), is_accepted: parsed.is_ok() });
         }
+
         let (home, notices) = match parsed {
             Ok(parsed) => parsed,
             Err(errors) => return Ok(Verdict::Refused(errors.to_string())),
         };
         let app = home.services.get("app").and_then(|service| service.app.as_ref()).context("the app")?;
-        // It prints a Compose file, in which `$` is doubled.
+
+        // Docker Compose prints a Compose file, in which `$` is doubled.
         let mut config: Value = serde_json::from_str(&String::from_utf8(printed.stdout)?.replace("$$", "$"))?;
         // It does not print the values of secrets that come from variables.
         config["variables"] = json!(self.variables_with_env_file());
-        let is_told = |key: &str| notices.iter().any(|notice| notice.message.contains(key));
-        let theirs = theirs::facts(&config, &is_told)?;
+
+        let has_notice = |key: &str| notices.iter().any(|notice| notice.message.contains(key));
+        let theirs = theirs::facts(&config, &has_notice)?;
         let differences = ours::facts(app, above, Path::new(HOME)).differences(&theirs);
         Ok(if differences.is_empty() { Verdict::Equal } else { Verdict::Different(differences) })
     }

@@ -6,12 +6,12 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-/// Keys that both keep in the same form.
+/// The keys that both readers keep in the same form.
 const SAME: &str = "image user working_dir hostname domainname init tty stdin_open read_only privileged stop_signal \
     platform runtime mac_address labels cap_add cap_drop security_opt group_add device_cgroup_rules sysctls dns \
     dns_search dns_opt pid ipc uts userns_mode cgroup mem_swappiness oom_score_adj oom_kill_disable cpu_shares cpuset \
     environment depends_on";
-/// Our name of a number, and where a service may have it. The first place counts.
+/// Thermidor's name for each number, and the places where a service may have it. The first place counts.
 const NUMBERS: [(&str, &[&str]); 6] = [
     ("memory_max_bytes", &["/deploy/resources/limits/memory", "/mem_limit"]),
     ("memory_reserved_bytes", &["/deploy/resources/reservations/memory", "/mem_reservation"]),
@@ -20,27 +20,30 @@ const NUMBERS: [(&str, &[&str]); 6] = [
     ("pids_limit", &["/deploy/resources/limits/pids", "/pids_limit"]),
     ("shm_size_bytes", &["/shm_size"]),
 ];
-/// The other keys that are compared. Of any further one Thermidor must say that it has no effect.
+/// The other keys that are compared. Thermidor must report any further key as having no effect.
 const CONVERTED: &str = "deploy mem_limit mem_reservation memswap_limit cpus pids_limit shm_size command entrypoint \
     restart stop_grace_period healthcheck build ulimits extra_hosts devices tmpfs volumes volumes_from secrets configs \
     ports expose networks network_mode links container_name profiles";
-/// Docker's default.
+/// Docker's default grace period for stopping a container.
 const STOP_GRACE_MS: u64 = 10_000;
 
-/// `config` has the project's variables in `variables`. `is_told`: whether a notice of Thermidor names this key.
-pub fn facts(config: &Value, is_told: &dyn Fn(&str) -> bool) -> Result<Facts> {
+/// Returns the facts of `config`, which has the project's variables in `variables`. `has_notice` returns whether
+/// a notice of Thermidor names a key.
+pub fn facts(config: &Value, has_notice: &dyn Fn(&str) -> bool) -> Result<Facts> {
     let mut facts = Facts::default();
     facts.put("project", &config["name"]);
     for (name, service) in entries(&config["services"]) {
         for (key, value) in entries(service) {
             let is_among = |keys: &str| keys.split_whitespace().any(|known| known == key);
-            if is_among(SAME) || !(is_among(CONVERTED) || key.starts_with("x-") || is_told(key)) {
+            if is_among(SAME) || !(is_among(CONVERTED) || key.starts_with("x-") || has_notice(key)) {
                 facts.put(&format!("{name} {key}"), value);
             }
         }
+
         for (ours, places) in NUMBERS {
             facts.put(&format!("{name} {ours}"), places.iter().find_map(|place| service.pointer(place)));
         }
+
         put_process(&mut facts, name, service)?;
         put_options(&mut facts, name, service);
         put_ports(&mut facts, name, service)?;
@@ -58,7 +61,7 @@ fn items(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 
-fn words(value: &Value) -> impl Iterator<Item = &str> {
+fn strings(value: &Value) -> impl Iterator<Item = &str> {
     items(value).filter_map(Value::as_str)
 }
 
@@ -71,7 +74,7 @@ fn milliseconds(value: &Value) -> Result<Option<u64>> {
 
 fn put_process(facts: &mut Facts, name: &str, service: &Value) -> Result<()> {
     let policy = &service["deploy"]["restart_policy"];
-    // Without any, a part is started again after a failure: docs/reference/compose.md.
+    // A part without a policy is restarted after a failure; see docs/reference/compose.md.
     let restart = match policy["condition"].as_str().or(service["restart"].as_str()).unwrap_or("on-failure") {
         "any" | "unless-stopped" => "always".to_owned(),
         "none" => "no".to_owned(),
@@ -96,6 +99,7 @@ fn put_process(facts: &mut Facts, name: &str, service: &Value) -> Result<()> {
             facts.put(&format!("{at} {key}"), milliseconds(&health[key])?.filter(|ms| *ms > 0));
         }
     }
+
     for key in ["context", "dockerfile", "args", "target"] {
         facts.put(&format!("{name} build {key}"), &service["build"][key]);
     }
@@ -107,13 +111,17 @@ fn put_options(facts: &mut Facts, name: &str, service: &Value) {
         let both = if value.is_object() { [&value["soft"], &value["hard"]] } else { [value, value] };
         facts.put(&format!("{name} ulimits {limit}"), both.map(|number| number.as_i64().unwrap_or(0)));
     }
-    let hosts: BTreeSet<_> = words(&service["extra_hosts"]).map(|host| host.replacen('=', ":", 1)).collect();
+
+    let hosts: BTreeSet<_> =
+        strings(&service["extra_hosts"]).map(|host| host.replacen('=', ":", 1)).collect();
     facts.put(&format!("{name} extra_hosts"), hosts);
+
     let devices = items(&service["devices"])
         .map(|d| json!({ "host": d["source"], "path": d["target"], "permissions": d["permissions"] }));
     facts.put(&format!("{name} devices"), devices.collect::<Vec<_>>());
+
     let requests = items(&service["deploy"]["resources"]["reservations"]["devices"]).map(|request| {
-        let list = |key: &str| words(&request[key]).map(str::to_owned).collect::<Vec<_>>();
+        let list = |key: &str| strings(&request[key]).map(str::to_owned).collect::<Vec<_>>();
         json!({
             "driver": request["driver"],
             "count": request["count"],
@@ -122,7 +130,8 @@ fn put_options(facts: &mut Facts, name: &str, service: &Value) {
         })
     });
     facts.put(&format!("{name} device_requests"), requests.collect::<Vec<_>>());
-    for entry in words(&service["tmpfs"]) {
+
+    for entry in strings(&service["tmpfs"]) {
         let (path, options) = entry.split_once(':').unwrap_or((entry, ""));
         facts.put(&format!("{name} tmpfs {path}"), options);
     }
@@ -141,18 +150,21 @@ fn put_ports(facts: &mut Facts, name: &str, service: &Value) -> Result<()> {
         let target = port["target"].as_u64().context("a port's target")?;
         let protocol = port["protocol"].as_str().unwrap_or("tcp");
         let is_local = port["host_ip"].as_str().is_some_and(|ip| ip.starts_with("127.") || ip == "::1");
+
         // Of a range for one port, Docker takes the first free one.
         let first = port["published"].as_str().and_then(|range| range.split('-').next());
         let published = first.filter(|first| !is_local && *first != "0" && service["network_mode"] != "host");
         if let Some(published) = published {
             facts.put(&format!("{name} port {published}/{protocol}"), target);
         }
+
         if protocol == "tcp" {
             let targets = if published.is_some() { &mut published_targets } else { &mut inner };
             targets.insert(target);
         }
     }
-    for range in words(&service["expose"]).filter(|range| !range.ends_with("/udp")) {
+
+    for range in strings(&service["expose"]).filter(|range| !range.ends_with("/udp")) {
         let range = range.trim_end_matches("/tcp");
         let (first, last) = range.split_once('-').unwrap_or((range, range));
         // Compose does not check these.
@@ -160,26 +172,29 @@ fn put_ports(facts: &mut Facts, name: &str, service: &Value) -> Result<()> {
             inner.extend(first..=last);
         }
     }
+
     facts.put(&format!("{name} inner_ports"), &inner - &published_targets);
     Ok(())
 }
 
 fn put_networks(facts: &mut Facts, config: &Value, name: &str, service: &Value) {
-    let links = entries(&config["services"]).flat_map(|(_, other)| words(&other["links"]));
+    let links = entries(&config["services"]).flat_map(|(_, other)| strings(&other["links"]));
     let aliases: Vec<&str> = links.filter_map(|link| link.strip_prefix(name)?.strip_prefix(':')).collect();
+
     // An app has no share in the engine's bridge, and gets its own instead.
     let own_bridge = json!({ "default": null });
     let is_on_bridge = matches!(service["network_mode"].as_str(), Some("bridge" | "default"));
     if !is_on_bridge {
         facts.put(&format!("{name} network_mode"), &service["network_mode"]);
     }
+
     for (key, joined) in entries(if is_on_bridge { &own_bridge } else { &service["networks"] }) {
         let own = [Some(name), service["container_name"].as_str(), service["hostname"].as_str()];
         let names: BTreeSet<&str> = own
             .into_iter()
             .flatten()
             .chain(aliases.iter().copied())
-            .chain(words(&joined["aliases"]))
+            .chain(strings(&joined["aliases"]))
             .collect();
         let joined = json!({ "names": names, "ipv4_address": joined["ipv4_address"], "ipv6_address": joined["ipv6_address"] });
         facts.put(&format!("{name} networks {key}"), joined);
@@ -194,10 +209,10 @@ fn put_networks(facts: &mut Facts, config: &Value, name: &str, service: &Value) 
     }
 }
 
-/// By their paths in the container.
+/// Returns a service's mounts by their paths in the container.
 fn mounts(config: &Value, service: &Value) -> BTreeMap<String, Value> {
     let mut all = BTreeMap::new();
-    for entry in words(&service["volumes_from"]) {
+    for entry in strings(&service["volumes_from"]) {
         let (other, mode) = entry.split_once(':').unwrap_or((entry, ""));
         for (path, mut mount) in mounts(config, &config["services"][other]) {
             if mode == "ro" {
@@ -206,10 +221,12 @@ fn mounts(config: &Value, service: &Value) -> BTreeMap<String, Value> {
             all.insert(path, mount);
         }
     }
+
     for mount in items(&service["volumes"]).filter(|mount| mount["type"] != "tmpfs") {
         let mount_facts = json!({ "source": source(config, mount), "read_only": mount["read_only"] });
         all.insert(text(&mount["target"]), mount_facts);
     }
+
     for (section, folder) in [("secrets", "/run/secrets"), ("configs", "")] {
         for used in items(&service[section]) {
             let declared = &config[section][text(&used["source"])];
@@ -225,6 +242,7 @@ fn mounts(config: &Value, service: &Value) -> BTreeMap<String, Value> {
             all.insert(path, json!({ "source": source, "read_only": true }));
         }
     }
+
     all
 }
 
@@ -236,6 +254,7 @@ fn source(config: &Value, mount: &Value) -> String {
     if mount["type"] == "bind" {
         return bound(source);
     }
+
     let volume = &config["volumes"][source];
     let options = &volume["driver_opts"];
     match (options["o"].as_str(), options["device"].as_str()) {

@@ -30,6 +30,7 @@ const OVERRIDE: &str = r#"services:
 /// Prints a container's limits of memory, processor time and processes, with control groups of either version.
 const LIMITS: &str = "cd /sys/fs/cgroup; if [ -e cgroup.controllers ]; then set -- memory.max cpu.max pids.max; \
     else set -- memory/memory.limit_in_bytes cpu/cpu.cfs_quota_us pids/pids.max; fi; cut -d' ' -f1 \"$@\"";
+
 const LASTING_PARTS: [&str; 4] = ["web", "php", "db", "cache"];
 /// PHP's user and group.
 const WWW_DATA: u32 = 33;
@@ -65,9 +66,10 @@ fn check_order_of_starts(radiator: &Radiator, has_job_run: bool) -> Result<()> {
     let time = |part: &str, field: &str| -> Result<jiff::Timestamp> {
         Ok(inspect(radiator, part, &format!("{{{{.State.{field}}}}}"))?.parse()?)
     };
-    // It fails unless the database is ready.
+    // The job fails unless the database is ready.
     let job = inspect(radiator, "migrate", "{{.State.Status}} {{.State.ExitCode}}")?;
     assert_eq!(job, if has_job_run { "exited 0" } else { "created 0" });
+
     let order = [
         time("db", "StartedAt")?,
         if has_job_run { time("migrate", "FinishedAt")? } else { time("db", "StartedAt")? },
@@ -85,7 +87,7 @@ fn check_uploads(home: &Home) -> Result<()> {
     Ok(())
 }
 
-/// What [`OVERRIDE`] gives to `web`, seen from inside.
+/// Checks from inside `web` that it has what [`OVERRIDE`] gives it.
 fn check_links_volumes_and_limits(home: &Home) -> Result<()> {
     let in_web = |script: &str| in_part(home, GUESTBOOK, "web", script);
     let address = |name: &str| in_web(&format!("set -- $(getent ahostsv4 {name}); echo ${{1:?no {name}}}"));
@@ -93,7 +95,8 @@ fn check_links_volumes_and_limits(home: &Home) -> Result<()> {
     assert_eq!(in_web("cat /uploads/note")?, "from the folder\nfrom the app");
     let refused = in_web("touch /uploads/note 2>&1 || true")?;
     assert!(refused.contains("Read-only file system"), "{refused:?}");
-    // The VOLUME of Redis's image.
+
+    // Redis's image declares this folder as a VOLUME.
     let folder = "stat -c %d:%i /data";
     assert_eq!(in_web(folder)?, in_part(home, GUESTBOOK, "cache", folder)?);
     assert_eq!(in_web(LIMITS)?, "268435456\n50000\n1000");
@@ -106,10 +109,12 @@ fn it_starts_in_order_with_its_folder(home: &Home) -> Result<()> {
     for path in ["guestbook/uploads", "guestbook/uploads/note"] {
         chown(in_projects(home, path)?, Some(WWW_DATA), Some(WWW_DATA))?;
     }
+
     declare_apps(home, &[APP])?;
     wait_for_entries(home, GUESTBOOK_PORT, &[])?;
     sign(home, GUESTBOOK_PORT, "first")?;
     check_order_of_starts(radiator_of(home, GUESTBOOK)?, true)?;
+
     in_part(home, GUESTBOOK, "php", "echo from the app >>/uploads/note; sync /uploads/note")?;
     check_uploads(home)?;
     wait_for_holders(&home.lab, &RADIATORS, radiator_of(home, GUESTBOOK)?.name())
@@ -120,6 +125,7 @@ fn it_moves_with_all_its_data(home: &Home) -> Result<()> {
     // Commands are run on salon, so the faults must hit another one.
     move_app(home, GUESTBOOK, if from.name() == "bureau" { "ballon" } else { "bureau" })?;
     wait_for_entries(home, GUESTBOOK_PORT, &["first"])?;
+
     assert_eq!(from.run("docker", &["ps", "--quiet", "--filter", "label=thermidor.home"])?, "");
     check_order_of_starts(radiator_of(home, GUESTBOOK)?, false)?;
     check_links_volumes_and_limits(home)?;
@@ -131,12 +137,14 @@ fn a_killed_part_starts_again_alone(home: &Home) -> Result<()> {
     let job_started = || inspect(radiator, "migrate", "{{.State.StartedAt}}");
     let before = first_processes(radiator)?;
     let job_before = job_started()?;
+
     radiator.run("kill", &["-KILL", &before[3].to_string()])?;
     let after = eventually("Redis to start again", || {
         let after = first_processes(radiator)?;
         ensure!(![0, before[3]].contains(&after[3]), "it has not");
         Ok(after)
     })?;
+
     wait_for_entries(home, GUESTBOOK_PORT, &["first"])?;
     assert_eq!(first_processes(radiator)?, [&before[..3], &after[3..]].concat());
     assert_eq!(job_started()?, job_before);
@@ -161,10 +169,11 @@ fn pgbench(home: &Home, args: &[&str]) -> Result<String> {
         "host={} user=guestbook password=warm keepalives_idle=1 keepalives_interval=1",
         home.lab.floating()
     );
+
     let mut command = visitor.command("docker")?;
     command.args(["run", "--rm", "--network=host", "postgres:15", "timeout", "120", "pgbench"]);
-    let said = output_and_status(command.args(args).arg(database))?;
-    Ok(String::from_utf8_lossy(&[said.stdout, said.stderr].concat()).into_owned())
+    let output = output_and_status(command.args(args).arg(database))?;
+    Ok(String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
 fn numbers(home: &Home, query: &str) -> Result<Vec<i64>> {
@@ -178,6 +187,7 @@ fn a_power_cut_loses_no_transaction(home: &Home) -> Result<()> {
     let filled = pgbench(home, &["--initialize", "--quiet"])?;
     ensure!(filled.contains("done in"), "{filled}");
     wait_until_whole(home, GUESTBOOK)?;
+
     let active = radiator_of(home, GUESTBOOK)?;
     let count = || Ok::<_, anyhow::Error>(numbers(home, "SELECT count(*) FROM pgbench_history")?[0]);
     let report = std::thread::scope(|scope| {
@@ -189,6 +199,7 @@ fn a_power_cut_loses_no_transaction(home: &Home) -> Result<()> {
         active.power_off()?;
         load.join().map_err(|_| anyhow!("pgbench's thread panicked"))?
     })?;
+
     ensure!(report.contains("Run was aborted"), "{report}");
     let committed =
         report.lines().find_map(|l| l.strip_prefix("number of transactions actually processed: "));
@@ -197,48 +208,55 @@ fn a_power_cut_loses_no_transaction(home: &Home) -> Result<()> {
     wait_for_entries(home, GUESTBOOK_PORT, &["first"])?;
     let kept = eventually("the database", count)?;
     println!("pgbench saw {committed} transactions committed; {kept} are there");
-    // Each client may have had one whose answer was lost.
+    // Each client may have committed one transaction whose response was lost.
     assert!((committed..=committed + PGBENCH_CLIENTS).contains(&kept));
+
     let sums = numbers(
         home,
         "SELECT (SELECT sum(abalance) FROM pgbench_accounts), (SELECT sum(tbalance) FROM pgbench_tellers), \
          (SELECT sum(bbalance) FROM pgbench_branches), (SELECT sum(delta) FROM pgbench_history)",
     )?;
     assert_eq!(sums, [sums[0]; 4]);
+
     sign(home, GUESTBOOK_PORT, "second")?;
     active.power_on()?;
     active.engine_ready()?;
     wait_until_whole(home, GUESTBOOK)
 }
 
-/// The daemon is frozen, so nobody else can end them.
+/// The daemon is frozen, so only the guard can end the parts.
 fn the_guard_kills_every_part(home: &Home) -> Result<()> {
     if radiator_of(home, GUESTBOOK)?.name() == home.current_radiator() {
         move_app(home, GUESTBOOK, "ballon")?;
         wait_for_entries(home, GUESTBOOK_PORT, &["first", "second"])?;
     }
+
     let active = radiator_of(home, GUESTBOOK)?;
     let parts = first_processes(active)?;
     // The other processes of a container end with its first one.
     let alive = || active.pids_where(|_| true).into_iter().filter(|pid| parts.contains(pid)).count();
     assert_eq!(alive(), LASTING_PARTS.len());
+
     ensure!(active.unit("run", |unit| unit.signal(Signal::STOP))?, "the daemon did not run");
     home.lab.cut_all(active.name())?;
     let runs_elsewhere = |name: &str| name != active.name();
     home.wait(APP_PATIENCE_S, "a failover", |s| s.runs_on(GUESTBOOK).is_some_and(runs_elsewhere))?;
     wait_for_entries(home, GUESTBOOK_PORT, &["first", "second"])?;
-    // They are frozen until the guard learns of the failover.
+
+    // The old parts are frozen until the guard learns of the failover.
     home.lab.heal()?;
     eventually("every part to end", || {
         ensure!(alive() == 0, "{} are left beside those on the other radiator", alive());
         Ok(())
     })?;
+
     ensure!(active.unit("run", |unit| unit.signal(Signal::CONT))?, "the daemon is gone");
     wait_until_whole(home, GUESTBOOK)
 }
 
 fn a_changed_file_arrives_and_data_stay(home: &Home) -> Result<()> {
     wait_for_page(home, GUESTBOOK_PORT, "/motto", "Stay warm\n")?;
+
     let settings = in_projects(home, "guestbook/nginx.conf")?;
     fs::write(&settings, fs::read_to_string(&settings)?.replace("Stay warm", "Stay warmer"))?;
     write_project_file(home, "guestbook/uploads/note", "changed in the folder\n")?;
@@ -251,13 +269,20 @@ fn a_changed_file_arrives_and_data_stay(home: &Home) -> Result<()> {
     declare_apps(home, &[APP])
 }
 
-/// It has the same names for its parts and its volume.
-fn a_running_project_is_imported_beside_it(home: &Home) -> Result<()> {
-    const PORT: u16 = 8090;
+/// The port of the imported project.
+const DIARY_PORT: u16 = 8090;
+
+/// Writes a copy of the guestbook with another port, a fixed address and a job that must run only once.
+fn write_diary_project(home: &Home) -> Result<()> {
     for file in ["compose.yaml", ".env", "nginx.conf", "schema.sql", "src/index.php"] {
         let text = fs::read_to_string(in_projects(home, &format!("guestbook/{file}"))?)?;
-        write_project_file(home, &format!("diary/{file}"), &text.replace("8080:", &format!("{PORT}:")))?;
+        write_project_file(
+            home,
+            &format!("diary/{file}"),
+            &text.replace("8080:", &format!("{DIARY_PORT}:")),
+        )?;
     }
+
     let fixed = "services:
   web: { networks: { default: { ipv4_address: 10.42.42.42 } } }
   seed: { image: 'redis:7', user: '0', entrypoint: [ sh, -c, 'echo once >> /seeds/log' ], volumes: [ 'seeds:/seeds' ] }
@@ -265,7 +290,14 @@ fn a_running_project_is_imported_beside_it(home: &Home) -> Result<()> {
 volumes: { seeds: }
 networks: { default: { ipam: { config: [ { subnet: 10.42.42.0/24 } ] } } }
 ";
-    write_project_file(home, "diary/compose.override.yaml", fixed)?;
+    write_project_file(home, "diary/compose.override.yaml", fixed)
+}
+
+/// The imported project has the same names for its parts and its volume as the guestbook.
+fn a_running_project_is_imported_beside_it(home: &Home) -> Result<()> {
+    write_diary_project(home)?;
+
+    // Run the project under Docker Compose, and give it data.
     let salon = home.lab.radiator(home.current_radiator())?;
     let folder = in_projects(home, "diary")?;
     docker_compose(salon, &folder, &["up", "--detach"])?;
@@ -277,14 +309,36 @@ networks: { default: { ipam: { config: [ { subnet: 10.42.42.0/24 } ] } } }
     salon.on_network(|| request_page(web, "/", Some("dear diary")))??;
 
     declare_apps(home, &[APP, "diary: { compose: ./apps/diary, size: 512m, once: seed }"])?;
+    a_dry_run_warns_of_a_closed_port(salon)?;
+    other_users_of_the_network_are_reported(home, salon, web)?;
+
+    // The import keeps the data and the fixed address, and does not run the job again.
+    home.run_here(&["import", "diary", "--yes", "--force"])?;
+    wait_for_entries(home, DIARY_PORT, &["dear diary"])?;
+    let resolved = home.run_here(&["exec", "diary/db", "getent", "hosts", "diary-web-1"])?;
+    assert!(resolved.contains("10.42.42.42"), "{resolved}");
+    assert_eq!(in_part(home, "diary", "cache", "cat /seeds/log")?.trim(), "once");
+    assert_eq!(docker_compose(salon, &folder, &["ps", "--quiet"])?.trim(), "");
+
+    sign(home, DIARY_PORT, "at home")?;
+    wait_for_entries(home, DIARY_PORT, &["dear diary", "at home"])?;
+    wait_for_entries(home, GUESTBOOK_PORT, &["first", "second"])
+}
+
+fn a_dry_run_warns_of_a_closed_port(salon: &Radiator) -> Result<()> {
     let rules = format!(
         "add table inet own; add chain inet own input {{ type filter hook input priority 0; }}; \
-         add rule inet own input tcp dport {PORT} drop"
+         add rule inet own input tcp dport {DIARY_PORT} drop"
     );
     salon.run("nft", &[&rules])?;
     let warned = String::from_utf8(salon.thermidor(&["import", "diary", "--dry-run"], 120)?.stderr)?;
-    assert!(warned.contains(&format!("the firewall closes TCP {PORT}")), "{warned}");
+    assert!(warned.contains(&format!("the firewall closes TCP {DIARY_PORT}")), "{warned}");
     salon.run("nft", &["delete table inet own"])?;
+    Ok(())
+}
+
+/// Other containers that use the project's network cause a refusal or a warning.
+fn other_users_of_the_network_are_reported(home: &Home, salon: &Radiator, web: SocketAddr) -> Result<()> {
     salon.run(
         "docker",
         &[
@@ -307,20 +361,14 @@ networks: { default: { ipam: { config: [ { subnet: 10.42.42.0/24 } ] } } }
         "1d",
     ];
     salon.run("docker", &behind)?;
-    let told = home.expect_refusal_on(salon.name(), &["import", "diary", "--yes"])?;
-    assert!(told.contains("stop neighbour first"), "{told}");
+
+    let refusal = home.expect_refusal_on(salon.name(), &["import", "diary", "--yes"])?;
+    assert!(refusal.contains("stop neighbour first"), "{refusal}");
     salon.on_network(|| request_page(web, "/", None))??;
+
     salon.run("docker", &["rm", "--force", "--volumes", "neighbour"])?;
     let warned = String::from_utf8(salon.thermidor(&["import", "diary", "--dry-run"], 120)?.stderr)?;
     assert!(warned.contains("warning: behind will have no network"), "{warned}");
     salon.run("docker", &["rm", "--force", "--volumes", "behind"])?;
-    home.run_here(&["import", "diary", "--yes", "--force"])?;
-    wait_for_entries(home, PORT, &["dear diary"])?;
-    let found = home.run_here(&["exec", "diary/db", "getent", "hosts", "diary-web-1"])?;
-    assert!(found.contains("10.42.42.42"), "{found}");
-    assert_eq!(in_part(home, "diary", "cache", "cat /seeds/log")?.trim(), "once");
-    assert_eq!(docker_compose(salon, &folder, &["ps", "--quiet"])?.trim(), "");
-    sign(home, PORT, "at home")?;
-    wait_for_entries(home, PORT, &["dear diary", "at home"])?;
-    wait_for_entries(home, GUESTBOOK_PORT, &["first", "second"])
+    Ok(())
 }

@@ -38,15 +38,18 @@ fn an_app_follows_its_disk_and_starts_on_an_empty_mount_point_only_by_command() 
     for radiator in home.lab.radiators() {
         radiator.run("mkdir", &["-p", USB])?;
     }
+
     let salon = home.lab.radiator("salon")?;
     let bureau = home.lab.radiator("bureau")?;
     let ballon = home.lab.radiator("ballon")?;
+
     // Of radiators that are otherwise equal, ballon would be chosen.
     mount(bureau, &disk)?;
     declare_apps(&home, &[PHOTOS])?;
     wait_until_whole(&home, "photos")?;
     assert_eq!(radiator_of(&home, "photos")?.name(), "bureau");
     wait_for_files(bureau, 1)?;
+
     let refusal = home.expect_refusal_on("salon", &["move", "photos", "ballon"])?;
     assert!(refusal.contains(UNMOUNTED), "{refusal}");
     home.wait(APP_PATIENCE_S, "the reason to stay", |status| {
@@ -64,6 +67,8 @@ fn an_app_follows_its_disk_and_starts_on_an_empty_mount_point_only_by_command() 
     home.wait(APP_PATIENCE_S, "the app to follow its disk", |s| s.runs_on("photos") == Some("ballon"))?;
     wait_for_files(ballon, 2)?;
     wait_until_whole(&home, "photos")?;
+
+    // Without its disk the app stays down.
     ballon.power_off()?;
     wait_for_warning(&home, &["photos is down", "ballon: no recent report", UNMOUNTED, WAY_OUT])?;
     assert_no_files(&[salon, bureau])?;
@@ -79,6 +84,7 @@ fn an_app_follows_its_disk_and_starts_on_an_empty_mount_point_only_by_command() 
         ensure!(explanation.contains("no files in") && !explanation.contains(UNMOUNTED), "{explanation}");
         Ok(())
     })?;
+
     mount(salon, &disk)?;
     eventually("bureau to lack the disk again", || {
         let explanation = home.run_here(&["explain", "photos"])?;
@@ -92,27 +98,32 @@ fn mount(radiator: &Radiator, disk: &Path) -> Result<()> {
     Ok(())
 }
 
-fn files(radiator: &Radiator) -> Result<usize> {
+fn file_count(radiator: &Radiator) -> Result<usize> {
     Ok(radiator.run("ls", &["-A", USB])?.lines().count())
 }
 
 fn wait_for_files(radiator: &Radiator, at_least: usize) -> Result<()> {
     eventually("the app to write", || {
-        ensure!(files(radiator)? >= at_least, "{} has too few files", radiator.name());
+        ensure!(file_count(radiator)? >= at_least, "{} has too few files", radiator.name());
         Ok(())
     })
 }
 
 fn assert_no_files(radiators: &[&Radiator]) -> Result<()> {
     for radiator in radiators {
-        assert_eq!(files(radiator)?, 0, "the app has written into the mount point of {}", radiator.name());
+        assert_eq!(
+            file_count(radiator)?,
+            0,
+            "the app has written into the mount point of {}",
+            radiator.name()
+        );
     }
     Ok(())
 }
 
-fn wait_for_warning(home: &Home, words: &[&str]) -> Result<()> {
+fn wait_for_warning(home: &Home, texts: &[&str]) -> Result<()> {
     let has_all = |status: &Status| {
-        status.warnings.iter().any(|warning| words.iter().all(|word| warning.contains(word)))
+        status.warnings.iter().any(|warning| texts.iter().all(|text| warning.contains(text)))
     };
-    home.wait(APP_PATIENCE_S, &format!("a warning with {words:?}"), has_all).map(drop)
+    home.wait(APP_PATIENCE_S, &format!("a warning with {texts:?}"), has_all).map(drop)
 }

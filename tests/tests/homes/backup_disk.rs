@@ -32,14 +32,14 @@ fn problems(home: &Home) -> Result<Vec<String>> {
     Ok(all.filter(|it| it["code"] == "backup-at-risk").map(|it| it["text"].to_string()).collect())
 }
 
-fn fails_with_one_problem(home: &Home, words: &str) -> Result<()> {
-    expect(typed(home.lab.radiator("salon")?, &["backup", "run"], "")?, false, words)?;
+fn fails_with_one_problem(home: &Home, expected: &str) -> Result<()> {
+    expect(typed(home.lab.radiator("salon")?, &["backup", "run"], "")?, false, expected)?;
     let problems = problems(home)?;
-    ensure!(matches!(&problems[..], [only] if only.contains(words)), "{problems:?}");
+    ensure!(matches!(&problems[..], [only] if only.contains(expected)), "{problems:?}");
     Ok(())
 }
 
-/// A scheduled task may be using the disk.
+/// Unmounts the disk. It retries, because a scheduled task may be using the disk.
 fn unplug(machine: &Radiator) -> Result<()> {
     shell(machine, &format!("until umount {USB}; do sleep 0.2; done")).map(drop)
 }
@@ -61,12 +61,14 @@ fn a_disk_is_moved_swapped_filled_and_given_a_new_kit() -> Result<()> {
     home.start_units("bureau", true)?;
     home.apply(YAML)?;
     home.wait(120, "the notes to run", |status| status.runs_on("notes").is_some())?;
+
     let salon = home.lab.radiator("salon")?;
     let bureau = home.lab.radiator("bureau")?;
     let disk = UsbDisk::formatted(&home, "usb", "ext4")?;
     let other = UsbDisk::formatted(&home, "other", "ext4")?;
     write_notes(&home)?;
 
+    // A plain folder is refused, and a mounted disk is accepted.
     let empty = salon.dir().join("usb");
     std::fs::create_dir(&empty)?;
     expect(add_backup(salon, &[&empty.display().to_string()], "")?, false, "no disk or share is mounted")?;
@@ -75,6 +77,7 @@ fn a_disk_is_moved_swapped_filled_and_given_a_new_kit() -> Result<()> {
     expect(add_backup(salon, &[USB], "")?, true, "notes at disk: done: 1 file, 20.0 MiB")?;
     ensure!(problems(&home)?.is_empty(), "{:?}", problems(&home));
 
+    // Another disk at the same mount point is not written to.
     unplug(salon)?;
     other.plug(bureau, USB)?;
     fails_with_one_problem(&home, "its disk is not mounted at /run/usb")?;
@@ -84,6 +87,7 @@ fn a_disk_is_moved_swapped_filled_and_given_a_new_kit() -> Result<()> {
             == ["", "lost+found"].map(|it| Some(it.into()))
     );
 
+    // The right disk works on the other radiator too.
     unplug(bureau)?;
     disk.plug(bureau, USB)?;
     write_notes(&home)?;
@@ -96,11 +100,13 @@ fn a_disk_is_moved_swapped_filled_and_given_a_new_kit() -> Result<()> {
     expect(typed(salon, &["backup", "check"], "")?, true, "notes at disk: done")?;
     ensure!(!shell(bureau, &format!("ls {USB}/thermidor"))?.contains("unborn"));
 
+    // The disk becomes read-only, and then full.
     shell(bureau, &format!("until mount -o remount,ro {USB}; do sleep 0.2; done"))?;
     fails_with_one_problem(&home, "it is read-only")?;
     shell(bureau, &format!("mount -o remount,rw {USB}; fallocate -l 250M {USB}/films"))?;
     let sum = write_notes(&home)?;
     fails_with_one_problem(&home, "it is full")?;
+
     let forget = |age| typed(salon, &["backup", "forget", "notes", "--older-than", age, "--yes"], "");
     expect(forget("90d")?, true, "no backup is that old")?;
     expect(forget("1s")?, true, "notes at disk: deleted ")?;
@@ -108,6 +114,7 @@ fn a_disk_is_moved_swapped_filled_and_given_a_new_kit() -> Result<()> {
     ensure!(problems(&home)?.len() == 1 && !home.run_here(&["events"])?.contains(": Backups need attention"));
     shell(bureau, &format!("rm {USB}/films"))?;
 
+    // The recovery kit is replaced.
     home.run_here(&["kit", "replace", "--yes"])?;
     await_output(&home, "salon", &["events"], "the new recovery kit opens the backups at disk")?;
     for subject in ["home-itself", "notes"] {
@@ -120,8 +127,11 @@ fn a_disk_is_moved_swapped_filled_and_given_a_new_kit() -> Result<()> {
                 &format!("find {USB}/thermidor/notes/keys {USB}/thermidor/home-itself/keys -type f | wc -l")
             )? == "2"
     );
+
     let misspelt = home.apply(&yaml.replace("to: [ disk ]", "to: [ disk, dsik ]"));
     ensure!(misspelt.is_err_and(|e| format!("{e:#}").contains("names dsik, but there is no such place")));
+
+    // The home is lost, and is recovered from the read-only disk.
     let words = write_words(&home)?;
     salon.power_off()?;
     bureau.power_off()?;
@@ -139,6 +149,7 @@ fn two_disks_take_turns_at_one_mount_point() -> Result<()> {
     home.init("maison", "salon", &["--slow=3"])?;
     home.apply(&YAML.replace(", bureau: { heats: room, power: 250 }", ""))?;
     home.wait(120, "the notes to run", |status| status.runs_on("notes").is_some())?;
+
     let salon = home.lab.radiator("salon")?;
     let red = UsbDisk::formatted(&home, "red", "ext4")?;
     let blue = UsbDisk::formatted(&home, "blue", "ext4")?;

@@ -25,6 +25,7 @@ fn a_radiator_that_was_off_during_apply_fetches_the_context_and_builds() {
     let is_led = |leader: &str| leader != "ballon";
     home.home.wait(60, "a leader", |s| s.quorum && s.leader.as_deref().is_some_and(is_led)).unwrap();
     home.declare(WEB).unwrap();
+
     let files = |name: &str| {
         let folder = home.radiator(name).unwrap().paths().unwrap().data.join("contexts");
         std::fs::read_dir(folder).unwrap().count()
@@ -40,11 +41,12 @@ fn a_radiator_that_was_off_during_apply_fetches_the_context_and_builds() {
 fn a_failed_build_is_told_while_it_is_tried_again(home: &RecordHome, site: &Path) {
     std::fs::write(site.join("Dockerfile"), "FROM thermidor/record:1\nRUN sleep 3; exit 7\n").unwrap();
     home.declare(&WEB.replace("web:", "broken:")).unwrap();
-    let tells = |s: &Status| {
+
+    let reports_failure = |s: &Status| {
         let again = "built again (the last try failed: can't pull or build the image";
         s.service("broken").is_some_and(|service| service.reason.contains(again))
     };
-    home.home.wait(180, "the second build to tell why the first one failed", tells).unwrap();
+    home.home.wait(180, "the second build to tell why the first one failed", reports_failure).unwrap();
 }
 
 #[test]
@@ -55,14 +57,15 @@ fn apply_pull_changes_every_radiator_to_the_newer_image() {
     for radiator in home.lab.radiators() {
         registry.serve(radiator).unwrap();
     }
+
     // One container runs, and the other one is ready to.
     let wait_for_edition = |edition: &str| {
         let wanted = [format!("{edition} false"), format!("{edition} true")];
         let inspect =
             ["inspect", "-f", "{{.Config.Labels.edition}} {{.State.Running}}", "thermidor.maison.probe"];
         let shown = |name: &str| {
-            let said = home.lab.radiator(name).unwrap().run("docker", &inspect);
-            said.map_or_else(|e| e.to_string(), |said| said.trim().to_owned())
+            let output = home.lab.radiator(name).unwrap().run("docker", &inspect);
+            output.map_or_else(|e| e.to_string(), |output| output.trim().to_owned())
         };
         let waited = until(Duration::from_secs(90), &format!("edition {edition} everywhere"), || {
             std::thread::sleep(Duration::from_millis(200));
@@ -72,6 +75,7 @@ fn apply_pull_changes_every_radiator_to_the_newer_image() {
         });
         assert!(waited.is_ok(), "{waited:?}: {:?}, {:?}", names.map(shown), home.status());
     };
+
     registry.publish("1").unwrap();
     home.form().unwrap();
     let radiators = names.map(|name| format!("  {name}: {{ heats: room, power: 250 }}\n")).concat();

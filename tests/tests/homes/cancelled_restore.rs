@@ -19,6 +19,7 @@ fn what_was_there_before_a_home_was_lost_is_still_what_a_restore_brings() {
     wait_for_backup(&home, "salon", "home-itself").unwrap();
     home.lab.radiator("salon").unwrap().power_off().unwrap();
 
+    // Recover the home on a new machine.
     let friend = home.lab.radiator("chalet").unwrap().address().to_string();
     let listen = home.listener("neuf").unwrap();
     let paper = home.lab.radiator("neuf").unwrap().dir().join("paper");
@@ -27,6 +28,8 @@ fn what_was_there_before_a_home_was_lost_is_still_what_a_restore_brings() {
     let recover =
         ["recover", "--yes", "--kit", paper, "--friend", &friend, "--radiator", "salon", "--listen", &listen];
     home.run_on("neuf", &[&recover[..], &["--others-are-unplugged"]].concat()).unwrap();
+
+    // The friend goes away, and a person cancels the restore.
     home.lab.radiator("chalet").unwrap().power_off().unwrap();
     home.start_units("neuf", true).unwrap();
     home.switch_to("neuf");
@@ -39,10 +42,13 @@ fn what_was_there_before_a_home_was_lost_is_still_what_a_restore_brings() {
     home.lab.radiator("chalet").unwrap().engine_ready().unwrap();
     confirm(&home, 2).unwrap();
     wait_until_backups_allowed(&home).unwrap();
-    let asked = home.expect_refusal_on("neuf", &["restore", "notes", "--yes"]).unwrap();
-    let named: Vec<&str> = asked.split("--snapshot ").skip(1).filter_map(|rest| rest.get(..8)).collect();
-    assert!(asked.contains("started empty after the home was lost") && named.len() >= 2, "{asked}");
+
+    // With the friend back, a restore offers the state from before the loss.
+    let refusal = home.expect_refusal_on("neuf", &["restore", "notes", "--yes"]).unwrap();
+    let named: Vec<&str> = refusal.split("--snapshot ").skip(1).filter_map(|rest| rest.get(..8)).collect();
+    assert!(refusal.contains("started empty after the home was lost") && named.len() >= 2, "{refusal}");
     home.run_on("neuf", &["restore", "notes", "--yes", "--snapshot", named[0]]).unwrap();
+
     let mut now = String::new();
     let same = until(Duration::from_secs(60), "the notes of before", || {
         std::thread::sleep(Duration::from_millis(500));

@@ -25,7 +25,7 @@ fn state_of(radiator: &Radiator) -> State {
     client::call(&radiator.paths().unwrap(), request::State).unwrap()
 }
 
-/// How far a radiator's daemon is ahead of our clock, ms.
+/// Returns how far a radiator's daemon is ahead of the test's clock.
 fn ahead_ms(home: &RecordHome, radiator: &str) -> Result<i64> {
     let report: PeerReport =
         client::call(&home.radiator(radiator)?.paths()?, request::CheckPeers { ports: vec![] })?;
@@ -40,6 +40,7 @@ fn a_wrong_wall_clock_moves_nothing_and_decides_nothing_that_lasts() {
     let active = home.active().unwrap();
     let epoch = before.service(SERVICE).unwrap().epoch;
     let leader = home.leader().unwrap();
+
     for hours in [1, -1, 0] {
         let step = |home: &RecordHome| -> Result<()> {
             for name in [&leader, &active] {
@@ -52,6 +53,7 @@ fn a_wrong_wall_clock_moves_nothing_and_decides_nothing_that_lasts() {
             println!("{leader} is ahead by {ahead_ms} ms");
             Ok(())
         };
+
         let delivered = home.audit_during(step).unwrap();
         assert!(delivered.resent.is_empty(), "no connection was lost: {delivered:?}");
         let now = home.home.wait(10, "the service", |s| s.runs_on(SERVICE).is_some()).unwrap();
@@ -62,6 +64,7 @@ fn a_wrong_wall_clock_moves_nothing_and_decides_nothing_that_lasts() {
             "{hours} h ahead: no move"
         );
     }
+
     // A failover works even if the leader's clock is an hour late.
     home.radiator(&leader).unwrap().set_clock(-HOUR_S).unwrap();
     home.run_commands_away_from(&[&active]).unwrap();
@@ -89,9 +92,11 @@ fn a_leader_years_ahead_switches_no_radiator_on(home: &RecordHome) -> Result<()>
     let other = RADIATORS.into_iter().find(|name| *name != leader).unwrap_or_default();
     home.home.run_on(other, &["off", other, "--until", "6s"])?;
     let began = Instant::now();
+
     set_clock_and_wait(home, &leader, YEARS_S)?;
     let refused = home.home.expect_refusal_on(&leader, &["off", other, "--until", "1h"])?;
     ensure!(refused.contains("clock differs"), "{refused}");
+
     home.home.wait(30, "it to be on", |s| s.member(other).is_some_and(|m| m.state == RadiatorState::On))?;
     ensure!(began.elapsed() > Duration::from_secs(4), "{other} was switched on before its time");
     set_clock_and_wait(home, &leader, 0)
@@ -104,12 +109,15 @@ fn a_friends_code_from_a_radiator_years_behind_is_valid(home: &mut RecordHome) -
          volumes: [ \"vault:/srv/vault\" ]\n"
     );
     home.declare_with(&vault, "  vault: { size: 64m }\n")?;
+
     let status = home.home.wait(60, "the vault to run", |s| s.runs_on("vault").is_some())?;
     let inviter =
         RADIATORS.into_iter().find(|name| status.runs_on("vault") != Some(name)).unwrap_or_default();
+
     home.home.lab.add("chalet")?;
     home.home.switch_to("chalet");
     home.home.init("alpes", "chalet", &[])?;
+
     set_clock_and_wait(home, inviter, -YEARS_S)?;
     let code = home.home.friends_code(inviter)?;
     home.home.run_on("chalet", &["friend", "accept", &code, &address, "--yes"]).map(drop)
@@ -120,7 +128,7 @@ fn record() -> (ServiceName, VolumeName) {
 }
 
 /// Every command that a leader or a radiator may have decided from that state.
-fn orders(then: &State) -> Vec<Command> {
+fn decided_commands(then: &State) -> Vec<Command> {
     let (service, volume) = record();
     let s = &then.services[&service];
     let v = &then.volumes[&volume];
@@ -183,7 +191,7 @@ fn propose(radiator: &Radiator, commands: Vec<Command>) -> Result<Vec<(Command, 
 }
 
 /// Sends commands of an earlier epoch to a radiator's processes and checks that they are refused.
-fn told_late(radiator: &Radiator, epoch: u64, volume_epoch: u64) -> Result<()> {
+fn check_late_commands_are_refused(radiator: &Radiator, epoch: u64, volume_epoch: u64) -> Result<()> {
     let run = radiator.paths()?.run;
     let (service, volume) = record();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -191,6 +199,7 @@ fn told_late(radiator: &Radiator, epoch: u64, volume_epoch: u64) -> Result<()> {
         let attached = VolumeControl::new(&run, volume).attach(volume_epoch, epoch).await;
         let refused = matches!(&attached, Err(ControlError::Refused { .. }));
         ensure!(refused, "the volume's process accepted an outdated `attach`: {attached:?}");
+
         let mut guard = GuardClient::connect(&run).await?;
         let cgroup = PathBuf::from("/sys/fs/cgroup/unified/thermidor-lab/none/containers/none");
         let late = guard.call(&Call::Register { service: service.clone(), epoch, cgroup, pid: None }).await?;
@@ -198,6 +207,7 @@ fn told_late(radiator: &Radiator, epoch: u64, volume_epoch: u64) -> Result<()> {
             matches!(&late, GuardReply::Refused { reason } if reason.contains("may not run it now")),
             "the guard: {late:?}"
         );
+
         // This must not release a lease of another epoch, no matter what the guard answers.
         guard.call(&Call::Release { service, epoch }).await?;
         guard.call(&Call::ReleaseAddress { epoch: 0 }).await?;
@@ -215,6 +225,7 @@ fn settled(mut state: State) -> State {
 fn calm_state(radiator: &Radiator) -> Result<State> {
     let mut last = settled(state_of(radiator));
     let mut since = Instant::now();
+
     let calm = || {
         let now = settled(state_of(radiator));
         if now != last {
@@ -233,6 +244,7 @@ fn what_was_decided_in_an_epoch_that_is_over_is_refused_and_changes_nothing() {
     let other = *RADIATORS.iter().find(|r| **r != active).unwrap();
     let then = state_of(home.radiator(&active).unwrap());
     let (service, volume) = record();
+
     // Make the old state outdated: a move raises epochs, an absence changes the in-sync set, `apply` changes the YAML.
     let on = |home: &RecordHome| -> Result<()> {
         home.home.run_here(&["move", SERVICE, other])?;
@@ -244,6 +256,7 @@ fn what_was_decided_in_an_epoch_that_is_over_is_refused_and_changes_nothing() {
         Ok(())
     };
     home.audit_during(on).unwrap();
+
     home.run_commands_away_from(&[&active]).unwrap();
     let absent = |home: &RecordHome| -> Result<()> {
         home.radiator(&active)?.power_off()?;
@@ -256,16 +269,24 @@ fn what_was_decided_in_an_epoch_that_is_over_is_refused_and_changes_nothing() {
         // The floating address and the in-sync sets may still change.
         let before = calm_state(home.radiator(other)?)?;
         for name in [active.as_str(), other] {
-            told_late(home.radiator(name)?, then.services[&service].epoch, then.volumes[&volume].epoch)?;
+            check_late_commands_are_refused(
+                home.radiator(name)?,
+                then.services[&service].epoch,
+                then.volumes[&volume].epoch,
+            )?;
         }
-        for (command, outcome) in propose(home.radiator(&active)?, orders(&then))? {
+        for (command, outcome) in propose(home.radiator(&active)?, decided_commands(&then))? {
             println!("{outcome:?}");
-            ensure!(matches!(&outcome, Outcome::Refused(why) if why.is_stale()), "{command:?}: {outcome:?}");
+            ensure!(
+                matches!(&outcome, Outcome::Refused(reason) if reason.is_stale()),
+                "{command:?}: {outcome:?}"
+            );
         }
         let after = settled(state_of(home.radiator(other)?));
         ensure!(before == after, "it changed: {before:?} {after:?}");
         Ok(())
     };
+
     let delivered = home.audit_during(late).unwrap();
     assert!(delivered.resent.is_empty(), "clients were interrupted: {delivered:?}");
     let here: NodeId = state_of(home.radiator(other).unwrap()).services[&service].active.unwrap();

@@ -15,7 +15,7 @@ use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 const DIES: &str = "  lamp:\n    image: thermidor/record:1\n    command: [\"sh\", \"-c\", \"exit 3\"]\n";
 const LIVES: &str = "  lamp:\n    image: thermidor/record:1\n    command: [\"sleep\", \"infinity\"]\n";
 
-/// The times at which the engine started the lamp's container on a radiator, ns.
+/// The times at which the engine started the lamp's container on a radiator, in nanoseconds.
 fn starts(home: &RecordHome, radiator: &str) -> Result<Vec<u128>> {
     let events = home.radiator(radiator)?.run(
         "sh",
@@ -33,33 +33,41 @@ fn a_container_that_exits_at_once_pauses_then_fails_over_and_is_reported() {
     let mut home = RecordHome::form("dies").unwrap();
     let dies = |home: &RecordHome| -> Result<()> {
         home.declare(DIES)?;
-        let said = |s: &Status| {
+        let is_reported = |s: &Status| {
             let lamp = s.service("lamp").map(|l| l.reason.clone()).unwrap_or_default();
             lamp.contains("it keeps crashing (ended with code 3), and no other radiator is suitable")
         };
-        home.home.wait(180, "the lamp to have failed on every radiator", said)?;
+        home.home.wait(180, "the lamp to have failed on every radiator", is_reported)?;
+
         let explained = home.home.run_here(&["explain", "lamp"])?;
         ensure!(explained.contains("kept crashing there: avoided for another"), "{explained}");
         let events = home.home.run_here(&["events"])?;
-        let left = |name: &&str| events.contains(&format!("it keeps crashing on {name} (ended with code 3)"));
-        ensure!(RADIATORS.iter().filter(|name| left(name)).count() == 2, "it left two radiators: {events}");
+        let has_left =
+            |name: &&str| events.contains(&format!("it keeps crashing on {name} (ended with code 3)"));
+        ensure!(
+            RADIATORS.iter().filter(|name| has_left(name)).count() == 2,
+            "it left two radiators: {events}"
+        );
+
         for name in RADIATORS {
             let at = starts(home, name)?;
-            let rests: Vec<u128> = at.windows(2).map(|pair| pair[1] - pair[0]).collect();
-            ensure!(rests.len() >= 3, "{name} tried it {} times", at.len());
+            let delays: Vec<u128> = at.windows(2).map(|pair| pair[1] - pair[0]).collect();
+            ensure!(delays.len() >= 3, "{name} tried it {} times", at.len());
             // Later starts may belong to another placement.
             // The engine needs additional time for each start, which varies.
             const LEAST_MS: [u128; 3] = [500, 1000, 2000];
             ensure!(
-                rests.iter().zip(LEAST_MS).all(|(rest, least)| *rest >= least * 1_000_000),
-                "{name} rests longer each time: {rests:?}"
+                delays.iter().zip(LEAST_MS).all(|(delay, least)| *delay >= least * 1_000_000),
+                "{name} rests longer each time: {delays:?}"
             );
         }
+
         // Correcting the declaration is enough.
         home.declare(LIVES)?;
         home.home.wait(60, "the corrected lamp", |s| s.runs_on("lamp").is_some())?;
         Ok(())
     };
+
     let delivered = home.audit_during(dies).unwrap();
     assert!(delivered.resent.is_empty(), "the other service took no notice: {delivered:?}");
 }
@@ -72,28 +80,35 @@ fn a_killed_engine_is_reported_and_moves_nothing() {
         let active = home.active().unwrap();
         let standby = *RADIATORS.iter().find(|r| **r != active).unwrap();
         home.run_commands_away_from(&[&active, standby]).unwrap();
-        let says = |s: &Status, radiator: &str| {
+
+        let reports_engine = |s: &Status, radiator: &str| {
             s.member(radiator)
                 .is_some_and(|m| m.troubles.iter().any(|t| t.contains("engine") || t.contains("Docker")))
         };
+
         let mut away = Duration::ZERO;
         let gone = |home: &RecordHome| -> Result<()> {
             let began = Instant::now();
             for name in [active.as_str(), standby] {
                 home.radiator(name)?.unit(ENGINE, |u| u.down9())?;
             }
-            home.home
-                .wait(30, "the engine's absence to be reported", |s| says(s, &active) && says(s, standby))?;
+            home.home.wait(30, "the engine's absence to be reported", |s| {
+                reports_engine(s, &active) && reports_engine(s, standby)
+            })?;
+
             let now = home.home.wait(10, "the service", |s| s.service(SERVICE).is_some())?;
             let service = now.service(SERVICE).context("the service")?;
             ensure!(
                 service.active.as_deref() == Some(&active) && service.epoch == epoch,
                 "it moved: {service:?}"
             );
+
             let restart = |name: &str| -> Result<()> {
                 home.radiator(name)?.unit(ENGINE, |u| u.up())?;
                 home.radiator(name)?.engine_ready()?;
-                home.home.wait(60, "the engine's return to be reported", |s| !says(s, name)).map(drop)
+                home.home
+                    .wait(60, "the engine's return to be reported", |s| !reports_engine(s, name))
+                    .map(drop)
             };
             restart(&active)?;
             away = began.elapsed();
@@ -102,6 +117,7 @@ fn a_killed_engine_is_reported_and_moves_nothing() {
             home.home.wait(60, "all troubles to end", calm)?;
             Ok(())
         };
+
         let delivered = home.audit_during(gone).unwrap();
         println!("engine killed and away for {away:?}: longest gap {} ms", delivered.longest_gap_ms);
         // An engine that starts ends the containers that it finds, and on a busy machine it may take too long.
@@ -114,18 +130,20 @@ fn a_killed_engine_is_reported_and_moves_nothing() {
     });
 }
 
-/// As after an upgrade of Docker that fails.
+/// An engine stays stopped after an upgrade of Docker that fails, for example.
 #[test]
 fn a_service_whose_engine_was_stopped_goes_elsewhere() {
     RecordHome::test(|home| {
         let active = home.active().unwrap();
         home.run_commands_away_from(&[&active]).unwrap();
+
         let stopped = |home: &RecordHome| -> Result<()> {
             home.radiator(&active)?.unit(ENGINE, |u| u.down())??;
             home.home.wait(60, "another radiator", |s| s.runs_on(SERVICE).is_some_and(|on| on != active))?;
             home.radiator(&active)?.unit(ENGINE, |u| u.up())?;
             Ok(home.radiator(&active)?.engine_ready()?)
         };
+
         let delivered = home.audit_during(stopped).unwrap();
         println!("engine stopped: longest gap {} ms", delivered.longest_gap_ms);
     });
@@ -137,6 +155,7 @@ fn a_service_can_leave_an_engine_that_hangs_and_leaves_one_that_stays_away() {
     let first = home.active().unwrap();
     let second = *RADIATORS.iter().find(|r| **r != first).unwrap();
     home.run_commands_away_from(&[&first]).unwrap();
+
     let hangs = |home: &RecordHome| -> Result<()> {
         let engine =
             |signal| -> Result<bool> { Ok(home.radiator(&first)?.unit(ENGINE, |u| u.signal(signal))?) };
@@ -146,6 +165,7 @@ fn a_service_can_leave_an_engine_that_hangs_and_leaves_one_that_stays_away() {
         ensure!(engine(Signal::CONT)?, "the engine is gone");
         Ok(home.radiator(&first)?.engine_ready()?)
     };
+
     let delivered = home.audit_during(hangs).unwrap();
     println!("moved while the engine hung: longest gap {} ms", delivered.longest_gap_ms);
 
@@ -157,6 +177,7 @@ fn a_service_can_leave_an_engine_that_hangs_and_leaves_one_that_stays_away() {
         home.radiator(second)?.unit(ENGINE, |u| u.up())?;
         Ok(home.radiator(second)?.engine_ready()?)
     };
+
     let delivered = home.audit_during(gone).unwrap();
     println!("moved because the engine stayed away: longest gap {} ms", delivered.longest_gap_ms);
     home.check_replicas().unwrap();
@@ -173,22 +194,25 @@ fn a_full_disk_is_reported_loses_nothing_and_heals_when_there_is_space() {
         let more = format!(
             "docker exec thermidor.maison.{SERVICE} dd if=/dev/zero of=/data/more bs=64k count=400 conv=fsync 2>&1 || :"
         );
+
         let elsewhere = || {
             radiator.fill_disk()?;
             radiator.run("sh", &["-c", &more])?;
             let Some(status) = home.home.status()? else { return Ok(None) };
-            let said = |s: &Status| {
+            let is_reported = |s: &Status| {
                 s.member(&active).is_some_and(|m| m.troubles.iter().any(|t| t.contains("the disk is full")))
             };
             let moved = status.runs_on(SERVICE).is_some_and(|on| on != active);
-            Ok((said(&status) && moved).then_some(status))
+            Ok((is_reported(&status) && moved).then_some(status))
         };
         let status =
             until(Duration::from_secs(120), "words of the full disk and the service elsewhere", elsewhere)?;
+
         let member = status.member(&active).context("the radiator")?;
         println!("{:?}", member.troubles);
         // The home's log uses its reserved space, so the radiator still answers and votes.
         ensure!(member.state == RadiatorState::On, "it fell silent: {member:?}");
+
         // Every process starts while the disk is full.
         radiator.fill_disk()?;
         radiator.run("sh", &["-c", "sync $THERMIDOR_DATA/ballast"])?;
@@ -202,15 +226,17 @@ fn a_full_disk_is_reported_loses_nothing_and_heals_when_there_is_space() {
             };
             s.member(&active).is_some_and(is_full)
         })?;
+
         radiator.free_disk()?;
         home.home.wait(60, "all troubles to end", |s| s.radiators.iter().all(|m| m.troubles.is_empty()))?;
         Ok(())
     };
+
     home.audit_during(full).unwrap();
     // The old image must not use space that the new one needs.
     until(Duration::from_secs(30), "the old image to be gone", || {
-        let look = format!("ls $THERMIDOR_DATA/volumes/{SERVICE}");
-        let kept = home.radiator(&active).unwrap().run("sh", &["-c", &look])?;
+        let list = format!("ls $THERMIDOR_DATA/volumes/{SERVICE}");
+        let kept = home.radiator(&active).unwrap().run("sh", &["-c", &list])?;
         Ok((!kept.contains(".aside")).then_some(()))
     })
     .unwrap();
@@ -228,9 +254,11 @@ fn a_service_whose_degraded_volume_is_to_stop_it_stops_says_why_and_heals_by_its
     home.declare_with(LEDGER, WHOLE_OR_STOPPED).unwrap();
     let whole = |s: &Status| s.runs_on("ledger").is_some() && RADIATORS.iter().all(|r| s.in_sync(r));
     let status = home.home.wait(90, "the ledger, in sync everywhere", whole).unwrap();
+
     let busy = [status.runs_on("ledger"), status.runs_on(SERVICE)];
     let standby = *RADIATORS.iter().find(|r| !busy.contains(&Some(**r))).unwrap();
     home.run_commands_away_from(&[standby]).unwrap();
+
     let lost = |home: &RecordHome| -> Result<()> {
         home.radiator(standby)?.power_off()?;
         // The standby may have led the home. On a busy machine the election then takes longer than a lease, and the
@@ -241,12 +269,14 @@ fn a_service_whose_degraded_volume_is_to_stop_it_stops_says_why_and_heals_by_its
         };
         let status = home.home.wait(60, "the ledger to stop and the service beside it to run", stopped)?;
         println!("{:?}", status.service("ledger"));
-        let said = home.home.run_here(&["status", "--wide"])?;
-        ensure!(said.contains("so ledger is stopped"), "nobody says why: {said}");
+        let output = home.home.run_here(&["status", "--wide"])?;
+        ensure!(output.contains("so ledger is stopped"), "nobody says why: {output}");
+
         home.radiator(standby)?.power_on()?;
         home.home.wait(90, "the ledger to run again", whole)?;
         Ok(())
     };
+
     let delivered = home.audit_during(lost).unwrap();
     println!("longest gap of the service beside it: {} ms", delivered.longest_gap_ms);
 }

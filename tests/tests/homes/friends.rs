@@ -12,10 +12,10 @@ use thermidor_tests::program;
 
 /// The radiators of the homes maison and alpes.
 const RADIATORS: [&str; 2] = ["salon", "chalet"];
-/// How long a change of friends takes to reach the vault, s.
-const SETTLE: Duration = Duration::from_secs(20);
-/// Bytes of the service's data.
-const DATA: u64 = 8 << 20;
+/// How long a change of friends may take to reach the vault.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(20);
+/// The size of the service's data.
+const DATA_BYTES: u64 = 8 << 20;
 
 /// The fields of `friend ls -o json` that are used here.
 #[derive(Debug, Clone, Deserialize)]
@@ -36,20 +36,20 @@ struct Friends {
 }
 
 fn friends(home: &Home, radiator: &str) -> Result<Vec<Friend>> {
-    let said = home.lab.radiator(radiator)?.thermidor(&["friend", "ls", "-o", "json"], 60)?;
-    ensure!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
-    Ok(serde_json::from_slice::<Friends>(&said.stdout)?.items)
+    let output = home.lab.radiator(radiator)?.thermidor(&["friend", "ls", "-o", "json"], 60)?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Ok(serde_json::from_slice::<Friends>(&output.stdout)?.items)
 }
 
 /// Waits until the list of a home's friends meets a condition.
 fn wait(home: &Home, radiator: &str, what: &str, wanted: impl Fn(&[Friend]) -> bool) -> Result<Vec<Friend>> {
     let mut last = Vec::new();
-    let found = until(SETTLE, what, || {
+    let result = until(SETTLE_TIMEOUT, what, || {
         std::thread::sleep(Duration::from_millis(300));
         last = friends(home, radiator).unwrap_or_default();
         Ok(wanted(&last).then(|| last.clone()))
     });
-    found.with_context(|| format!("{radiator}'s friends are {last:?}"))
+    result.with_context(|| format!("{radiator}'s friends are {last:?}"))
 }
 
 fn vault(home: &Home, radiator: &str, terms: &str) -> Result<String> {
@@ -76,7 +76,7 @@ fn two_homes_become_friends_back_up_to_one_another_and_part() {
 
     // Maison has data to back up; alpes accepts 512 KiB/s.
     let fill = format!(
-        "test -e /data/it || {{ head -c {DATA} /dev/urandom > /data/it; sync -f /data; }}; exec sleep infinity"
+        "test -e /data/it || {{ head -c {DATA_BYTES} /dev/urandom > /data/it; sync -f /data; }}; exec sleep infinity"
     );
     let maison = format!(
         "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nservices:\n{}  notes:\n    \
@@ -90,6 +90,7 @@ fn two_homes_become_friends_back_up_to_one_another_and_part() {
          volumes: {{ vault: {{ size: 256m }} }}\n",
         vault(&home, chalet, ", friends: { maison: { lend: 96m, up: 512k } }").unwrap()
     );
+
     home.create_and_apply("maison", salon, &without_backups(&maison), "vault").unwrap();
     home.wait(60, "the notes to run", |s| s.runs_on("notes").is_some()).unwrap();
     home.create_and_apply("maison", chalet, &alpes.replace("home: alpes", "home: maison"), "vault").unwrap();
@@ -105,14 +106,20 @@ fn two_homes_become_friends_back_up_to_one_another_and_part() {
 fn the_second_home_of_one_name_is_renamed(home: &Home, alpes: &str) -> Result<()> {
     let [salon, chalet] = RADIATORS;
     let address = home.lab.radiator(salon)?.address().to_string();
-    let said = home.expect_refusal_on(chalet, &["friend", "accept", &home.friends_code(salon)?, &address])?;
-    ensure!(said.contains("both homes are called `maison`") && said.contains("formerly: maison"), "{said}");
+    let output =
+        home.expect_refusal_on(chalet, &["friend", "accept", &home.friends_code(salon)?, &address])?;
+    ensure!(
+        output.contains("both homes are called `maison`") && output.contains("formerly: maison"),
+        "{output}"
+    );
+
     // From now on its vault has the old name in memory.
     let has_opened = || {
         let log = home.lab.radiator(chalet)?.thermidor(&["logs", "vault"], 60)?;
         Ok(String::from_utf8_lossy(&log.stdout).contains("the vault accepts connections").then_some(()))
     };
-    until(SETTLE, "the vault to open", has_opened)?;
+    until(SETTLE_TIMEOUT, "the vault to open", has_opened)?;
+
     let file = home.lab.radiator(chalet)?.dir().join("renamed.yaml");
     std::fs::write(&file, format!("formerly: maison\n{alpes}"))?;
     home.run_on(chalet, &["apply", &file.display().to_string(), "--yes"]).map(drop)
@@ -146,12 +153,14 @@ fn become_friends(home: &Home) -> Result<()> {
     })?;
     ensure!(one_sided[0].confirmed, "{one_sided:?}");
     ensure!(one_sided[0].reach.contains("`thermidor friend confirm alpes` there"), "{one_sided:?}");
+
     home.run_on(salon, &["friend", "confirm", "alpes", "--yes"])?;
     for (radiator, other) in [(salon, "alpes"), (chalet, "maison")] {
         wait(home, radiator, "the friend to be reachable", |all| {
             all.iter().any(|f| f.home == other && f.confirmed && f.reachable == Some(true))
         })?;
     }
+
     let [maison] = friends(home, chalet)?.try_into().map_err(|all| anyhow::anyhow!("{all:?}"))?;
     ensure!(maison.lent_bytes == Some(96 << 20), "{maison:?}");
     home.run_on(chalet, &["friend", "ls"]).map(drop)
@@ -171,37 +180,42 @@ fn backs_up(home: &Home) -> Result<()> {
         until(Duration::from_secs(120), "a pack to be under way", || {
             std::thread::sleep(Duration::from_millis(100));
             let mut files = std::fs::read_dir(&uploads).into_iter().flatten().flatten();
-            Ok(files.any(|file| file.metadata().is_ok_and(|it| it.len() > DATA / 16)).then_some(()))
+            Ok(files.any(|file| file.metadata().is_ok_and(|it| it.len() > DATA_BYTES / 16)).then_some(()))
         })?;
+
         for pid in &vaults {
             rustix::process::kill_process(
                 rustix::process::Pid::from_raw(i32::try_from(*pid)?).context("a process")?,
                 rustix::process::Signal::KILL,
             )?;
         }
-        let said = backup.join().map_err(|_| anyhow::anyhow!("a thread panicked"))??;
+
+        let output = backup.join().map_err(|_| anyhow::anyhow!("a thread panicked"))??;
         let text =
-            format!("{}{}", String::from_utf8_lossy(&said.stdout), String::from_utf8_lossy(&said.stderr));
-        ensure!(said.status.success(), "{text}");
+            format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+        ensure!(output.status.success(), "{text}");
         let now = chalet.pids_of("vault-process");
         ensure!(now.iter().all(|pid| !vaults.contains(pid)), "it was killed: {vaults:?}, {now:?}");
         Ok(())
     })?;
+
     let [alpes] = friends(home, salon)?.try_into().map_err(|all| anyhow::anyhow!("{all:?}"))?;
     ensure!(alpes.newest_there_ms.is_some(), "{alpes:?}");
     let [maison] = friends(home, chalet)?.try_into().map_err(|all| anyhow::anyhow!("{all:?}"))?;
-    ensure!(maison.newest_here_ms.is_some() && maison.used_bytes > Some(DATA), "{maison:?}");
+    ensure!(maison.newest_here_ms.is_some() && maison.used_bytes > Some(DATA_BYTES), "{maison:?}");
     // Alpes' disk contains none of the notes in plain text.
     home.run_on(salon, &["backup", "check", "notes", "--from", "alpes"]).map(drop)
 }
 
 fn part(home: &Home) -> Result<()> {
     let [salon, chalet] = RADIATORS;
-    let asks = home.expect_refusal_on(chalet, &["friend", "rm", "maison"])?;
-    ensure!(asks.contains("maison has") && asks.contains("--yes` does it"), "{asks}");
+    let refusal = home.expect_refusal_on(chalet, &["friend", "rm", "maison"])?;
+    ensure!(refusal.contains("maison has") && refusal.contains("--yes` does it"), "{refusal}");
+
     home.run_on(chalet, &["friend", "rm", "maison", "--yes"])?;
     ensure!(friends(home, chalet)?.is_empty(), "it is gone");
     wait(home, salon, "alpes to refuse", |all| all.iter().any(|f| f.reachable == Some(false)))?;
+
     let refused = home.expect_refusal_on(salon, &["backup", "run", "notes", "--to", "alpes"])?;
     ensure!(refused.contains("does not know this home"), "{refused}");
     // From here, that looks the same as a pairing that is not confirmed yet.
@@ -211,22 +225,27 @@ fn part(home: &Home) -> Result<()> {
 
 fn what_it_kept_goes_when_a_person_says_so(home: &Home) -> Result<()> {
     let [_, chalet] = RADIATORS;
-    let left = || -> Result<Vec<serde_json::Value>> {
-        let said = home.lab.radiator(chalet)?.thermidor(&["friend", "ls", "-o", "json"], 60)?;
-        let list: serde_json::Value = serde_json::from_slice(&said.stdout)?;
+    let former_friends = || -> Result<Vec<serde_json::Value>> {
+        let output = home.lab.radiator(chalet)?.thermidor(&["friend", "ls", "-o", "json"], 60)?;
+        let list: serde_json::Value = serde_json::from_slice(&output.stdout)?;
         Ok(list["left"].as_array().cloned().unwrap_or_default())
     };
-    let kept = left()?;
-    let is_there = |line: &serde_json::Value| line["used_bytes"].as_u64().is_some_and(|used| used > DATA);
+
+    let kept = former_friends()?;
+    let is_there =
+        |line: &serde_json::Value| line["used_bytes"].as_u64().is_some_and(|used| used > DATA_BYTES);
     ensure!(kept.len() == 1 && kept[0]["home"] == "maison" && is_there(&kept[0]), "{kept:?}");
-    let asks = home.expect_refusal_on(chalet, &["friend", "rm", "maison", "--delete-data"])?;
-    ensure!(asks.contains("deleted for good") && asks.contains("nothing was changed"), "{asks}");
-    ensure!(left()?.len() == 1, "it was only asked");
+
+    let refusal = home.expect_refusal_on(chalet, &["friend", "rm", "maison", "--delete-data"])?;
+    ensure!(refusal.contains("deleted for good") && refusal.contains("nothing was changed"), "{refusal}");
+    ensure!(former_friends()?.len() == 1, "it was only asked");
+
     home.run_on(chalet, &["friend", "rm", "maison", "--delete-data", "--yes"])?;
     until(Duration::from_secs(60), "what maison kept to be deleted", || {
         std::thread::sleep(Duration::from_millis(300));
-        Ok(left().is_ok_and(|left| left.is_empty()).then_some(()))
+        Ok(former_friends().is_ok_and(|former_friends| former_friends.is_empty()).then_some(()))
     })?;
+
     let again = home.expect_refusal_on(chalet, &["friend", "rm", "maison", "--delete-data", "--yes"])?;
     ensure!(again.contains("maison is not a friend"), "{again}");
     Ok(())

@@ -34,19 +34,22 @@ fn two_years_of_a_radiator_reach_the_others_and_show_while_it_is_dead() {
     };
     home.apply(&format!("home: maison\nradiators:\n  salon: {}\n  bureau: {}\n", room(21.5), room(18.5)))
         .unwrap();
+
     let csv = |since: &str| {
         home.run_here(&["history", "bureau", "--since", since, "--every", "1d", "--csv"]).unwrap()
     };
-    let soon = |what: &str, is_so: &dyn Fn() -> bool| {
-        let look = || {
+    let wait_until = |what: &str, is_so: &dyn Fn() -> bool| {
+        let poll = || {
             std::thread::sleep(Duration::from_millis(500));
             Ok(is_so().then_some(()))
         };
-        until(Duration::from_secs(120), what, look).unwrap();
+        until(Duration::from_secs(120), what, poll).unwrap();
     };
-    soon("the present of the bureau", &|| csv("1h").contains(",18.5,20,"));
+
+    wait_until("the present of the bureau", &|| csv("1h").contains(",18.5,20,"));
     home.run_here(&["history", "attic"]).unwrap_err();
 
+    // Give bureau two years of records.
     let salon = home.lab.radiator("salon").unwrap();
     let bureau = home.lab.radiator("bureau").unwrap();
     let folder = |on: &Radiator| on.paths().unwrap().data.join("history/bureau");
@@ -58,16 +61,19 @@ fn two_years_of_a_radiator_reach_the_others_and_show_while_it_is_dead() {
     }
     fs::create_dir_all(folder(bureau)).unwrap();
     months.iter().for_each(|(month, records)| fs::write(folder(bureau).join(month), records).unwrap());
-    // It fetches soon after its start, and is killed so that it saves nothing newer.
+
+    // The daemon fetches records soon after its start. It is killed so that it saves nothing newer.
     salon.unit("run", |unit| unit.kill9()).unwrap();
     let has_all = |on| {
         let copy = |month| fs::read(folder(on).join(month));
         months.iter().all(|(month, records)| copy(month).is_ok_and(|copy| copy.starts_with(records)))
     };
-    soon("the salon's copy", &|| has_all(salon));
+    wait_until("the salon's copy", &|| has_all(salon));
+
+    // A radiator that has lost its own records gets them back.
     fs::remove_dir_all(folder(bureau)).unwrap();
     bureau.unit("run", |unit| unit.kill9()).unwrap();
-    soon("the bureau's own again", &|| has_all(bureau));
+    wait_until("the bureau's own again", &|| has_all(bureau));
 
     bureau.power_off().unwrap();
     assert!((730..=731).contains(&csv("800d").matches(",17.25,").count()));

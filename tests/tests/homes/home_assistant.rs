@@ -27,22 +27,22 @@ fn topic(below_home: &str) -> String {
     format!("thermidor/maison/{below_home}")
 }
 
-/// Waits until `look` returns a text that is wanted.
-fn wait_for(what: &str, look: impl Fn() -> String, is_wanted: impl Fn(&str) -> bool) {
-    let found = until(Duration::from_secs(60), what, || {
+/// Waits until `poll` returns a text that is wanted.
+fn wait_for(what: &str, poll: impl Fn() -> String, is_wanted: impl Fn(&str) -> bool) {
+    let result = until(Duration::from_secs(60), what, || {
         std::thread::sleep(Duration::from_millis(200));
-        Ok(is_wanted(&look()).then_some(()))
+        Ok(is_wanted(&poll()).then_some(()))
     });
-    assert!(found.is_ok(), "{what}: {}", look());
+    assert!(result.is_ok(), "{what}: {}", poll());
 }
 
-/// Empty if the topic has no message.
+/// Returns the message on a topic, or an empty string if there is none.
 fn payload(broker: &Mosquitto, topic: &str) -> String {
-    let said = output_and_status(broker.client("mosquitto_sub").args(["-t", topic, "-C", "1", "-W", "1"]));
-    String::from_utf8(said.unwrap().stdout).unwrap().trim().to_owned()
+    let output = output_and_status(broker.client("mosquitto_sub").args(["-t", topic, "-C", "1", "-W", "1"]));
+    String::from_utf8(output.unwrap().stdout).unwrap().trim().to_owned()
 }
 
-fn shows(broker: &Mosquitto, topic: &str, wanted: &str) {
+fn wait_for_payload(broker: &Mosquitto, topic: &str, wanted: &str) {
     wait_for(&format!("`{wanted}` on {topic}"), || payload(broker, topic), |text| text == wanted);
 }
 
@@ -52,7 +52,7 @@ fn discovered(broker: &Mosquitto, topic: &str) -> Value {
     serde_json::from_str(&payload(broker, topic)).unwrap()
 }
 
-fn prints(home: &Home, args: &[&str], wanted: &str) {
+fn wait_for_output(home: &Home, args: &[&str], wanted: &str) {
     wait_for(wanted, || home.run_here(args).unwrap(), |text| text.contains(wanted));
 }
 
@@ -71,57 +71,62 @@ fn home_assistant_finds_and_steers_a_home_whose_broker_and_radiator_fail() {
     let climate = discovered(&broker, CLIMATE);
     let summer = discovered(&broker, SUMMER);
     let of_climate = |key: &str| climate[key].as_str().unwrap().to_owned();
-    shows(&broker, &of_climate("current_temperature_topic"), "18.5");
-    shows(&broker, &topic("salon/availability"), "online");
+    wait_for_payload(&broker, &of_climate("current_temperature_topic"), "18.5");
+    wait_for_payload(&broker, &topic("salon/availability"), "online");
+
     for bad in ["NaN", "warm", "200"] {
         broker.publish(&topic("salon/target/set"), bad, false).unwrap();
     }
-    prints(&home, &["events"], "a command from Home Assistant failed: 200 °C is out of range");
+    wait_for_output(&home, &["events"], "a command from Home Assistant failed: 200 °C is out of range");
     let events = home.run_here(&["events"]).unwrap();
     assert!(!events.contains("target temperature of salon"), "a bad or retained command was obeyed");
 
     let set_target = of_climate("temperature_command_topic");
     broker.publish(&set_target, "22.5", false).unwrap();
-    prints(&home, &["radiator", "show", "bureau"], "22.5 °C");
-    shows(&broker, &of_climate("temperature_state_topic"), "22.5");
+    wait_for_output(&home, &["radiator", "show", "bureau"], "22.5 °C");
+    wait_for_payload(&broker, &of_climate("temperature_state_topic"), "22.5");
     broker.publish(&set_target, "yaml", false).unwrap();
-    shows(&broker, &of_climate("temperature_state_topic"), "20.0");
+    wait_for_payload(&broker, &of_climate("temperature_state_topic"), "20.0");
+
     for (mode, state) in [("off", RadiatorState::Off), ("heat", RadiatorState::On)] {
         broker.publish(&topic("bureau/mode/set"), mode, false).unwrap();
         home.wait(30, mode, |s| s.member("bureau").is_some_and(|m| m.state == state)).unwrap();
-        shows(&broker, &topic("bureau/mode"), mode);
-        shows(&broker, &of_climate("mode_state_topic"), mode);
+        wait_for_payload(&broker, &topic("bureau/mode"), mode);
+        wait_for_payload(&broker, &of_climate("mode_state_topic"), mode);
     }
-    broker.publish(summer["command_topic"].as_str().unwrap(), "ON", false).unwrap();
-    prints(&home, &["mode"], "summer: ");
-    home.run_here(&["mode", "holiday", "--until", "14d"]).unwrap();
-    shows(&broker, &of_climate("preset_mode_state_topic"), "holiday");
-    // A change begins at the schedule's target. From frost protection it would leave the room cold after the holiday.
-    shows(&broker, &topic("salon/target"), "7.0");
-    home.run_here(&["target", "salon", "+1"]).unwrap();
-    prints(&home, &["events", "-n", "3"], "set to 21 °C");
 
+    broker.publish(summer["command_topic"].as_str().unwrap(), "ON", false).unwrap();
+    wait_for_output(&home, &["mode"], "summer: ");
+    home.run_here(&["mode", "holiday", "--until", "14d"]).unwrap();
+    wait_for_payload(&broker, &of_climate("preset_mode_state_topic"), "holiday");
+    // A change begins at the schedule's target. From frost protection it would leave the room cold after the holiday.
+    wait_for_payload(&broker, &topic("salon/target"), "7.0");
+    home.run_here(&["target", "salon", "+1"]).unwrap();
+    wait_for_output(&home, &["events", "-n", "3"], "set to 21 °C");
+
+    // The discovery messages are sent again when Home Assistant starts.
     broker.publish(CLIMATE, "", true).unwrap();
     broker.publish("homeassistant/status", "online", false).unwrap();
     assert_eq!(discovered(&broker, CLIMATE), climate);
 
     broker.kill().unwrap();
-    prints(&home, &["radiator", "show", "bureau"], "Home Assistant: the MQTT broker");
+    wait_for_output(&home, &["radiator", "show", "bureau"], "Home Assistant: the MQTT broker");
     broker.restart().unwrap();
     assert_eq!(discovered(&broker, CLIMATE), climate);
-    shows(&broker, &topic("preset"), "holiday");
-    shows(&broker, &topic("bureau/availability"), "online");
+    wait_for_payload(&broker, &topic("preset"), "holiday");
+    wait_for_payload(&broker, &topic("bureau/availability"), "online");
 
     home.lab.radiator("bureau").unwrap().power_off().unwrap();
-    shows(&broker, &topic("bureau/availability"), "offline");
-    shows(&broker, &topic("salon/availability"), "online");
+    wait_for_payload(&broker, &topic("bureau/availability"), "offline");
+    wait_for_payload(&broker, &topic("salon/availability"), "online");
 
+    // What is no longer declared disappears from the broker.
     home.apply(&yaml(&["salon"], true)).unwrap();
-    shows(&broker, CLIMATE, "");
-    prints(&home, &["mode"], "holiday until ");
+    wait_for_payload(&broker, CLIMATE, "");
+    wait_for_output(&home, &["mode"], "holiday until ");
     home.apply(&yaml(&["salon"], false)).unwrap();
-    shows(&broker, SUMMER, "");
-    shows(&broker, &topic("salon/availability"), "");
+    wait_for_payload(&broker, SUMMER, "");
+    wait_for_payload(&broker, &topic("salon/availability"), "");
 }
 
 #[test]
@@ -132,6 +137,7 @@ fn off_on_the_thermostat_stops_the_heater_also_without_a_majority_and_keeps_fros
     let launch = Box::new(move |program: &str| client.lab.client(program));
     let broker = Mosquitto::start((host, 1883).into(), None, launch).unwrap();
     home.form().unwrap();
+
     let file = home.lab.radiator("bureau").unwrap().dir().join("element");
     // After an edit the regulator believes any temperature, and may switch the element at once.
     let declare = |celsius: u32| {
@@ -145,23 +151,25 @@ fn off_on_the_thermostat_stops_the_heater_also_without_a_majority_and_keeps_fros
     };
     let element_is =
         |on: bool| wait_for("the element", || file.exists().to_string(), |is| is == on.to_string());
+
     declare(12);
     element_is(true);
-    prints(&home, &["radiator", "show", "bureau"], "the case has reached 60 °C");
+    wait_for_output(&home, &["radiator", "show", "bureau"], "the case has reached 60 °C");
     let climate = discovered(&broker, CLIMATE);
-    let [command, shown] =
-        ["mode_command_topic", "mode_state_topic"].map(|key| climate[key].as_str().unwrap());
-    shows(&broker, shown, "heat");
+    let command = climate["mode_command_topic"].as_str().unwrap();
+    let shown = climate["mode_state_topic"].as_str().unwrap();
+    wait_for_payload(&broker, shown, "heat");
 
     // salon has the only vote.
     home.lab.cut("salon", "bureau").unwrap();
     broker.publish(command, "off", false).unwrap();
     element_is(false);
-    shows(&broker, shown, "off");
+    wait_for_payload(&broker, shown, "off");
     home.lab.radiator("bureau").unwrap().unit("run", |unit| unit.kill9()).unwrap();
     home.lab.heal().unwrap();
-    prints(&home, &["events"], "the heat of bureau is off");
-    prints(&home, &["status", "--wide"], "bureau: thermostat is switched off");
+    wait_for_output(&home, &["events"], "the heat of bureau is off");
+    wait_for_output(&home, &["status", "--wide"], "bureau: thermostat is switched off");
+
     home.wait(60, "bureau to stay in service", |s| {
         s.member("bureau").is_some_and(|m| m.state == RadiatorState::On)
     })
@@ -169,13 +177,14 @@ fn off_on_the_thermostat_stops_the_heater_also_without_a_majority_and_keeps_fros
 
     declare(6);
     element_is(true);
-    shows(&broker, &topic("bureau/activity"), "frost protection");
-    shows(&broker, shown, "off");
+    wait_for_payload(&broker, &topic("bureau/activity"), "frost protection");
+    wait_for_payload(&broker, shown, "off");
+
     home.run_here(&["on", "bureau"]).unwrap();
-    shows(&broker, shown, "heat");
+    wait_for_payload(&broker, shown, "heat");
 
     home.run_here(&["off", "bureau"]).unwrap();
-    shows(&broker, shown, "off");
+    wait_for_payload(&broker, shown, "off");
     broker.publish(command, "heat", false).unwrap();
-    shows(&broker, shown, "heat");
+    wait_for_payload(&broker, shown, "heat");
 }

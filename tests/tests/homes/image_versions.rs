@@ -9,7 +9,7 @@ use thermidor_lab::home_images;
 use thermidor_tests::homes::apps::{container_of, docker_compose, eventually};
 use thermidor_tests::image_registry::{IMAGE, ImageRegistry};
 
-/// The project is on the first one, and the app runs on the second.
+/// The project is on the first radiator, and the app runs on the second.
 const RADIATORS: [&str; 2] = ["salon", "bureau"];
 
 const HOME_YAML: &str = "home: maison
@@ -32,6 +32,7 @@ fn an_app_keeps_its_version_through_import_and_new_parts_and_goes_back_from_a_ba
         registry.serve(radiator)?;
     }
     home.form()?;
+
     it_is_imported_with_the_image_that_it_ran(&home, &registry).context("the import")?;
     new_and_renamed_parts_inherit_the_version(&home).context("new parts")?;
     for edition in ["bad", "2"] {
@@ -55,6 +56,7 @@ fn write_project(home: &Home, parts: &[&str], tag: &str) -> Result<()> {
         )
     };
     let parts: String = parts.iter().map(part).collect();
+
     fs::create_dir_all(in_salon(home, "notes")?)?;
     fs::write(in_salon(home, "notes/motto")?, tag)?;
     Ok(fs::write(in_salon(home, "notes/compose.yaml")?, format!("services:\n{parts}volumes:\n  data:\n"))?)
@@ -65,7 +67,7 @@ fn in_volume(home: &Home, path: &str) -> Result<String> {
     Ok(home.lab.radiator("bureau")?.run("sh", &["-c", &script])?)
 }
 
-/// Waits until the data has so many starts; returns the different ones, sorted.
+/// Waits until the data records at least `count` starts, and returns the distinct ones, sorted.
 fn starts(home: &Home, count: usize) -> Result<String> {
     eventually(&format!("{count} starts"), || {
         let all = in_volume(home, "volumes/data/starts")?;
@@ -89,16 +91,18 @@ fn it_is_imported_with_the_image_that_it_ran(home: &Home, registry: &ImageRegist
     let more = "services: { web: { volumes: [ \"uploads:/uploads\" ] } }\nvolumes: { uploads: {} }\n";
     fs::write(folder.join("more.yaml"), more)?;
     docker_compose(salon, &folder, &["-f", "compose.yaml", "-f", "more.yaml", "create"])?;
+
     // Only salon has the first edition from now on.
     registry.withdraw();
     registry.publish("3")?;
     home.apply(HOME_YAML)?;
-    let told = home.expect_refusal_on("salon", &["import", "notes", "--yes"])?;
-    assert!(told.contains("the volume notes_uploads at /uploads in notes-web-1"), "{told}");
+    let refusal = home.expect_refusal_on("salon", &["import", "notes", "--yes"])?;
+    assert!(refusal.contains("the volume notes_uploads at /uploads in notes-web-1"), "{refusal}");
 
     docker_compose(salon, &folder, &["up", "--detach"])?;
     let written = ["exec", "notes-web-1", "/bin/sh", "-c", "test -s /data/starts"];
     eventually("the project", || Ok(salon.run("docker", &written)?))?;
+
     let shown = home.run_here(&["import", "notes", "--yes"])?;
     assert!(shown.contains("as the project ran it"), "{shown}");
     assert_eq!(starts(home, 2)?, "web=1");
@@ -117,6 +121,7 @@ fn new_and_renamed_parts_inherit_the_version(home: &Home) -> Result<()> {
 fn check_that_it_went_back(home: &Home, starts_before: usize) -> Result<()> {
     assert_eq!(starts(home, starts_before + 2)?, "app=1 cron=1 web=1");
     assert_eq!(in_volume(home, "folder/motto")?, "latest");
+
     let bureau = home.lab.radiator("bureau")?;
     let app = container_of("notes", "app");
     let variables = bureau.run("docker", &["inspect", "--format", "{{.Config.Env}}", &app])?;
@@ -138,9 +143,11 @@ fn a_stopped_app_goes_back_by_command(home: &Home) -> Result<()> {
     let running =
         home.lab.radiator("bureau")?.run("docker", &["ps", "--quiet", "--filter", "label=thermidor.home"])?;
     assert_eq!(running, "", "`stop` has returned too early");
+
     write_project(home, &["app", "cron"], "bad")?;
     home.apply(HOME_YAML)?;
     home.run_here(&["start", "notes"])?;
+
     eventually("the new version to fail", || {
         ensure!(
             home.run_here(&["status"])?.contains("For up to a day, `thermidor update notes --undo`"),
@@ -150,6 +157,7 @@ fn a_stopped_app_goes_back_by_command(home: &Home) -> Result<()> {
     })?;
     assert!(starts(home, before + 1)?.contains("=bad"));
     assert_eq!(in_volume(home, "folder/motto")?, "bad");
+
     home.run_here(&["update", "notes", "--undo", "--yes"])?;
     check_that_it_went_back(home, before)
 }
@@ -166,14 +174,15 @@ fn a_script_gets_the_way_of_update(home: &Home) -> Result<()> {
     };
     let containers = running()?;
     let before = start_count(home)?;
+
     write_project(home, &["app", "cron"], "mistyped")?;
-    let told = home.expect_refusal_on("salon", &apply)?;
-    assert!(told.contains("notes was not updated, and is as before"), "{told}");
+    let refusal = home.expect_refusal_on("salon", &apply)?;
+    assert!(refusal.contains("notes was not updated, and is as before"), "{refusal}");
     assert_eq!((&running()?, start_count(home)?), (&containers, before));
 
     write_project(home, &["app", "cron"], "bad")?;
-    let told = home.expect_refusal_on("salon", &apply)?;
-    assert!(told.contains("notes went back"), "{told}");
+    let refusal = home.expect_refusal_on("salon", &apply)?;
+    assert!(refusal.contains("notes went back"), "{refusal}");
     check_that_it_went_back(home, before)?;
 
     write_project(home, &["app", "cron"], "2")?;
@@ -187,8 +196,11 @@ fn a_script_gets_the_way_of_update(home: &Home) -> Result<()> {
     let compose = in_salon(home, "notes/compose.yaml")?;
     let with_device = "    devices: [ /dev/ttyUSB77 ]\n    restart:";
     fs::write(&compose, fs::read_to_string(&compose)?.replace("    restart:", with_device))?;
-    let told = home.expect_refusal_on("salon", &[&apply[..], &["--timeout", "5s"]].concat())?;
-    assert!(told.contains("notes was not updated, and is as before") && told.contains("ttyUSB77"), "{told}");
+    let refusal = home.expect_refusal_on("salon", &[&apply[..], &["--timeout", "5s"]].concat())?;
+    assert!(
+        refusal.contains("notes was not updated, and is as before") && refusal.contains("ttyUSB77"),
+        "{refusal}"
+    );
     eventually("both parts to run", || {
         ensure!(running()?.lines().count() == 2, "they do not");
         Ok(())

@@ -15,8 +15,8 @@ fn a_restore_takes_the_newest_backup_that_is_complete() {
     let salon = home.lab.radiator("salon").unwrap();
     in_notes(&home, "salon", "echo new > /data/it; chmod 000 /data/it; sync -f /data").unwrap();
     wrap_restic(salon, WEAKEN).unwrap();
-    let said = home.expect_refusal_on("salon", &["backup", "run", "notes"]).unwrap();
-    assert!(said.contains("could not be read"), "{said}");
+    let refusal = home.expect_refusal_on("salon", &["backup", "run", "notes"]).unwrap();
+    assert!(refusal.contains("could not be read"), "{refusal}");
 
     let to = salon.dir().join("restored");
     home.run_on("salon", &["restore", "notes", "--to", to.to_str().unwrap()]).unwrap();

@@ -24,6 +24,7 @@ fn start_record(radiator: &Radiator) {
     let mount = format!("{}/record:/data", data.trim());
     let image = images::record().tag;
     radiator.run("docker", &["run", "-d", "--name", "record", "--net=host", "-v", &mount, &image]).unwrap();
+
     let listens =
         || radiator.run("docker", &["logs", "record"]).map(|t| t.contains("listening").then_some(()));
     until(Duration::from_secs(20), "the record service", listens).unwrap();
@@ -32,8 +33,11 @@ fn start_record(radiator: &Radiator) {
 #[test]
 fn cables_are_cut_one_way_both_ways_wholly_and_lossily_and_heal() {
     let lab = thermidor_tests::lab("cables", &["salon", "bureau", "ballon"], &[]).unwrap();
-    let [salon, bureau, ballon] = ["salon", "bureau", "ballon"].map(|n| lab.radiator(n).unwrap());
+    let salon = lab.radiator("salon").unwrap();
+    let bureau = lab.radiator("bureau").unwrap();
+    let ballon = lab.radiator("ballon").unwrap();
     assert!(reaches(salon, bureau) && reaches(bureau, salon) && reaches(salon, ballon));
+
     lab.cut_way("salon", "bureau").unwrap();
     assert!(!reaches(salon, bureau) && reaches(salon, ballon));
     // Only one direction is cut: bureau's pings arrive, and the answers are lost.
@@ -43,13 +47,16 @@ fn cables_are_cut_one_way_both_ways_wholly_and_lossily_and_heal() {
     assert_ne!(before, seen(), "the echo request reached salon");
     lab.heal().unwrap();
     assert!(reaches(salon, bureau));
+
     lab.cut_all("ballon").unwrap();
     assert!(!reaches(ballon, salon) && !reaches(bureau, ballon) && reaches(salon, bureau));
     lab.heal().unwrap();
+
     lab.drop_percent("salon", 100).unwrap();
     assert!(!reaches(salon, bureau));
     lab.drop_percent("salon", 0).unwrap();
     assert!(reaches(salon, bureau) && reaches(ballon, salon));
+
     assert!(lab.cut("salon", "grenier").unwrap_err().to_string().contains("grenier"));
 }
 
@@ -59,6 +66,7 @@ fn a_pulled_plug_ends_engine_and_containers_at_once_and_power_brings_the_engine_
     let salon = lab.radiator("salon").unwrap();
     let dir = lab.dir().to_owned();
     start_record(salon);
+
     let to = format!("{}:7000", salon.address());
     let delivered: DeliveryReport =
         ClientProcess::start(&lab, &["record", "--to", &to, "--count", "200"], &[])
@@ -86,6 +94,7 @@ fn a_pulled_plug_ends_engine_and_containers_at_once_and_power_brings_the_engine_
     salon.power_on().unwrap();
     salon.engine_ready().unwrap();
     salon.run("docker", &["start", "record"]).unwrap();
+
     let list =
         || ClientProcess::start(&lab, &["record-list", "--to", &to], &[]).unwrap().report::<Vec<String>>();
     let present = until(Duration::from_secs(20), "the record service", || Ok(list().ok())).unwrap();
@@ -93,6 +102,7 @@ fn a_pulled_plug_ends_engine_and_containers_at_once_and_power_brings_the_engine_
         let audit = audit(acknowledged, &present);
         assert_eq!(audit.missing, Vec::<String>::new());
     }
+
     let name = lab.name().to_owned();
     drop(lab);
     assert_eq!(traces(&name, &dir), Vec::<String>::new());
@@ -102,6 +112,7 @@ fn a_pulled_plug_ends_engine_and_containers_at_once_and_power_brings_the_engine_
 fn a_killed_unit_is_restarted_and_the_connector_tells_refused_from_greeted() {
     let lab = thermidor_tests::lab("unit", &["salon"], &home_images()).unwrap();
     let salon = lab.radiator("salon").unwrap();
+
     let first = salon.unit("dockerd", |u| u.pid()).unwrap();
     assert!(salon.unit("dockerd", |u| u.kill9()).unwrap());
     until(Duration::from_secs(20), "another engine", || {
@@ -109,6 +120,7 @@ fn a_killed_unit_is_restarted_and_the_connector_tells_refused_from_greeted() {
     })
     .unwrap();
     salon.engine_ready().unwrap();
+
     let to = format!("{}:7000", salon.address());
     let connector = ClientProcess::start(&lab, &["connect", "--to", &to, "--every-ms", "20"], &[]).unwrap();
     std::thread::sleep(Duration::from_millis(300));
@@ -123,6 +135,7 @@ fn when_its_owner_is_killed_nothing_of_a_lab_stays() {
     if let Ok(name) = std::env::var("THERMIDOR_TEST_ABANDONED_LAB") {
         return abandon(&name);
     }
+
     let name = format!("abandoned-{}", std::process::id());
     let this = "homes::lab::when_its_owner_is_killed_nothing_of_a_lab_stays";
     let mut owner = Command::new(std::env::current_exe().unwrap())
@@ -134,6 +147,7 @@ fn when_its_owner_is_killed_nothing_of_a_lab_stays() {
     let dir = thermidor_tests::options(&[]).unwrap().base.join("run").join(&name);
     until(Duration::from_secs(60), "the lab to stand", || Ok(dir.join("stands").exists().then_some(())))
         .unwrap();
+
     owner.kill().unwrap();
     owner.wait().unwrap();
     until(Duration::from_secs(30), "the reaper", || Ok(traces(&name, &dir).is_empty().then_some(())))

@@ -1,4 +1,4 @@
-//! Tests of the lab's internet. Those of gateways and routers prove nothing unless its NATs are really closed.
+//! Tests of the lab's internet. The tests of gateways and routers prove nothing unless its NATs are really closed.
 
 use anyhow::Result;
 use std::io::{ErrorKind, Read, Write};
@@ -10,7 +10,7 @@ use thermidor_lab::{Lab, Options, Radiator};
 
 /// How long a test waits for what must not arrive.
 const SILENCE: Duration = Duration::from_millis(500);
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn home(internet: &Internet, name: &str, kind: LineKind) -> Result<(Lab, Line)> {
     let options = Options { routed: true, ..thermidor_tests::options(&[])? };
@@ -23,23 +23,23 @@ fn listen(port: u16) -> std::io::Result<TcpListener> {
     TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))
 }
 
-fn dial(to: Ipv4Addr, port: u16, limit: Duration) -> std::io::Result<TcpStream> {
-    TcpStream::connect_timeout(&SocketAddr::from((to, port)), limit)
+fn dial(to: Ipv4Addr, port: u16, timeout: Duration) -> std::io::Result<TcpStream> {
+    TcpStream::connect_timeout(&SocketAddr::from((to, port)), timeout)
 }
 
 /// Both ends of a new connection, and the address from which it came.
 fn connect(from: &Radiator, to: Ipv4Addr, listener: &TcpListener) -> Result<([TcpStream; 2], IpAddr)> {
     let port = listener.local_addr()?.port();
-    let near = from.on_network(|| dial(to, port, PATIENCE))??;
+    let near = from.on_network(|| dial(to, port, TIMEOUT))??;
     let (far, peer) = listener.accept()?;
     Ok(([near, far], peer.ip()))
 }
 
 /// Sends a byte each way.
-fn exchange(ends: &mut [TcpStream; 2], limit: Duration) -> [Result<(), ErrorKind>; 2] {
+fn exchange(ends: &mut [TcpStream; 2], timeout: Duration) -> [Result<(), ErrorKind>; 2] {
     ends.iter_mut().for_each(|end| end.write_all(b"x").unwrap());
     ends.each_mut().map(|end| {
-        end.set_read_timeout(Some(limit)).unwrap();
+        end.set_read_timeout(Some(timeout)).unwrap();
         end.read_exact(&mut [0]).map_err(|error| error.kind())
     })
 }
@@ -51,7 +51,9 @@ fn a_carriers_nat_is_closed_forgets_and_changes_its_address() -> Result<()> {
     let (maison, line) = home(&internet, "salon", LineKind::Carrier)?;
     let (porte, public) = home(&internet, "vps", LineKind::Public)?;
     let (alpes, routed) = home(&internet, "chalet", LineKind::Router)?;
-    let [salon, vps, chalet] = [&maison, &porte, &alpes].map(|lab| &lab.radiators()[0]);
+    let salon = &maison.radiators()[0];
+    let vps = &porte.radiators()[0];
+    let chalet = &alpes.radiators()[0];
     let is_closed = |to, port| internet.as_host(|| dial(to, port, SILENCE).is_err()).unwrap();
 
     // A forward opens a router, but not the carrier's NAT.
@@ -72,7 +74,9 @@ fn a_carriers_nat_is_closed_forgets_and_changes_its_address() -> Result<()> {
     vps.power_on()?;
     let at_vps = vps.on_network(|| TcpListener::bind((public.address(), 80)))??;
     let (mut ends, first) = connect(salon, public.address(), &at_vps)?;
-    assert_eq!(exchange(&mut ends, PATIENCE), [Ok(()); 2]);
+    assert_eq!(exchange(&mut ends, TIMEOUT), [Ok(()); 2]);
+
+    // A new address ends the connections of the old one.
     let second = line.change_address()?;
     assert_eq!(exchange(&mut ends, SILENCE), [Err(ErrorKind::WouldBlock); 2]);
     let (mut ends, seen) = connect(salon, public.address(), &at_vps)?;
@@ -87,8 +91,9 @@ fn a_carriers_nat_is_closed_forgets_and_changes_its_address() -> Result<()> {
         }
     }
 
+    // The NAT forgets an idle connection.
     line.forget_after(2)?;
-    assert_eq!(exchange(&mut ends, PATIENCE), [Ok(()); 2]);
+    assert_eq!(exchange(&mut ends, TIMEOUT), [Ok(()); 2]);
     sleep(Duration::from_secs(3));
     assert_eq!(exchange(&mut ends, SILENCE), [Err(ErrorKind::WouldBlock); 2]);
     Ok(())

@@ -20,11 +20,13 @@ fn a_daemon_waits_for_its_address_instead_of_ending() {
     salon.unit("run", |unit| unit.kill9()).unwrap();
     let restarted = || Ok(Some(starts()).filter(|now| *now > before));
     let first = until(Duration::from_secs(10), "the daemon to start again", restarted).unwrap();
+
     std::thread::sleep(Duration::from_secs(10));
     let again = starts() - first;
     assert_eq!(again, 0, "times that the daemon ended in 10 s without its address");
-    let says = |s: &Status| s.warnings.iter().any(|w| w.contains("waits for its address"));
-    home.wait(10, "a warning about the missing address", says).unwrap();
+    let warns = |s: &Status| s.warnings.iter().any(|w| w.contains("waits for its address"));
+    home.wait(10, "a warning about the missing address", warns).unwrap();
+
     salon.run("ip", &["addr", "add", &address, "dev", &link]).unwrap();
-    home.wait(30, "the daemon to use its address", |s| s.leader.is_some() && !says(s)).unwrap();
+    home.wait(30, "the daemon to use its address", |s| s.leader.is_some() && !warns(s)).unwrap();
 }

@@ -10,6 +10,7 @@ fn a_radiator_that_lost_an_image_is_in_sync_only_once_it_holds_everything() {
     let first = home.active().unwrap();
     let others: Vec<&str> = RADIATORS.into_iter().filter(|name| *name != first).collect();
     let [next, loser] = others[..] else { unreachable!() };
+
     // Almost nothing is written in the epoch that begins here.
     home.home.run_here(&["move", SERVICE, next]).unwrap();
     home.home.wait(60, "the service to have moved", |s| s.runs_on(SERVICE) == Some(next)).unwrap();
@@ -22,6 +23,7 @@ fn a_radiator_that_lost_an_image_is_in_sync_only_once_it_holds_everything() {
     std::fs::remove_file(radiator.dir().join("data/volumes/record/image")).unwrap();
     radiator.power_on().unwrap();
     home.wait_until_healed().unwrap();
+
     let alike = home.check_replicas();
     // The search for bit rot may find and repair it first.
     let events = home.home.run_here(&["events"]).unwrap();

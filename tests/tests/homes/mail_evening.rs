@@ -14,7 +14,8 @@ fn client(home: &ProviderHome, args: &[&str]) -> Result<()> {
 fn add_relay(home: &ProviderHome) -> Result<()> {
     home.home.set_secret("mail/relay", "the-relay-password")?;
     home.add_setting(RELAY)?;
-    // Until the container has read it, a refusal would return the message.
+
+    // Until the container has read the setting, a refusal would return the message.
     let active = radiator_of(&home.home, "mail")?;
     let taken = "test -e /run/thermidor/current/relays && readlink /run/thermidor/current";
     eventually("the relay in the container", || {
@@ -30,6 +31,7 @@ fn quota_and_alias(home: &ProviderHome) -> Result<()> {
     home.run(&["mail", "account", "quota", "paul", "1g"], "")?;
     let accounts = home.run(&["mail", "account", "ls"], "")?;
     ensure!(accounts.contains("USED") && !accounts.contains("Fatal"), "{accounts}");
+
     home.run(&["mail", "alias", "add", "contact", "marie"], "")?;
     home.run(&["mail", "alias", "rm", "contact", "marie"], "")?;
     let aliases = home.run(&["mail", "alias", "ls"], "")?;
@@ -73,6 +75,7 @@ fn queue(home: &ProviderHome) -> Result<()> {
         ensure!(listed.contains("paul@full.example.com") && listed.contains("Mailbox full"), "{listed}");
         Ok(listed)
     })?;
+
     let listed: serde_json::Value = serde_json::from_str(&listed)?;
     let messages = listed["items"].as_array().into_iter().flatten();
     let ids: Vec<&str> = messages
@@ -80,12 +83,13 @@ fn queue(home: &ProviderHome) -> Result<()> {
         .filter_map(|message| message["id"].as_str())
         .collect();
     ensure!(ids.len() == 1, "{listed}");
+
     home.run(&["mail", "queue", "rm", ids[0], "--yes"], "")?;
     ensure!(!home.run(&["mail", "queue"], "")?.contains("full.example.com"), "it still waits");
     Ok(())
 }
 
-/// What must be so on every radiator.
+/// Checks what must hold on whichever radiator runs mail.
 fn all_is_there(home: &ProviderHome, steps: &mut TestSteps<'_>, after: &str) {
     let subject = format!("after {after}");
     for args in [&["certificate"][..], &["signs", &subject], &["event_is_there"], &["card_is_there"]] {
@@ -102,15 +106,18 @@ fn a_household_leaves_its_provider() -> Result<()> {
     if !steps.take("mail runs", runs) {
         return steps.end();
     }
+
     steps.take("a second account", || home.add_paul());
     steps.take("a first quota and an alias", || quota_and_alias(home));
     steps.take("a relay", || add_relay(home));
-    // What other servers put off comes first, and is looked for last.
+
+    // Messages that other servers defer are sent first, and are checked last.
     for step in ["write_out", "records", "signed", "incoming"] {
         steps.take(step, || client(home, &[step]));
     }
     steps.take("an import from a server", || import_from_server(home));
     steps.take("an import from an mbox", || import_mbox(home));
+
     // The last two send wrong passwords, after which logins pause.
     for step in [
         "certificate",
@@ -125,6 +132,7 @@ fn a_household_leaves_its_provider() -> Result<()> {
     ] {
         steps.take(step, || client(home, &[step]));
     }
+
     steps.take("the QR code", || client(home, &["qr_code", &home.run(&["mail", "profile", "marie"], "")?]));
     steps.take("mail test", || test_message(home));
     steps.take("mail check", || home.run(&["mail", "check"], ""));

@@ -16,18 +16,21 @@ const PASSWORD: &str = "lavande-et-thym-marie";
 const NO_ADDRESS: &str = "the home has no floating address";
 const WITHOUT: [&str; 2] = ["--without", "dkim,spam-filter,sieve,calendars,auto-update"];
 
-/// A script is warned and gets no address. A person is offered one, past an address that a silent machine has.
+/// A script is warned and gets no address. A person is offered a free one, which skips the address of a machine
+/// that drops all packets.
 fn floating_address(home: &ProviderHome) -> Result<()> {
-    let [taken, free] = [250, 249].map(|port| switch::address(port).to_string());
+    let taken = switch::address(250).to_string();
+    let free = switch::address(249).to_string();
     let silent = format!(
         "ip addr add {taken}/24 dev eth0 && nft add table ip silent && nft add chain ip silent in \
                           '{{ type filter hook input priority 0; ip daddr {taken} drop; }}'"
     );
     output(home.home.lab.client("sh").args(["-c", &silent]))?;
+
     let radiators = RADIATORS.map(|name| format!("  {name}: {{ heats: room, power: 250 }}\n")).concat();
     home.begin_file(&format!("home: maison\nradiators:\n{radiators}"), "")?;
-    let said = home.set_up("example.org", &[&WITHOUT[..], &["--no-wait"]].concat())?;
-    ensure!(said.contains(&format!("warning: {NO_ADDRESS}")), "a script is not warned");
+    let printed = home.set_up("example.org", &[&WITHOUT[..], &["--no-wait"]].concat())?;
+    ensure!(printed.contains(&format!("warning: {NO_ADDRESS}")), "a script is not warned");
     ensure!(
         home.run(&["status", "--wide"], "")?.contains(&format!("! {NO_ADDRESS}")),
         "`status` does not warn"
@@ -63,8 +66,9 @@ fn pull_plug_under_idle_reader(home: &ProviderHome) -> Result<()> {
     let active = home.active_to_unplug()?;
     let mut reader =
         home.client_command("guards.py", &["idle_until_reset"], 120).stdout(Stdio::piped()).spawn()?;
-    let said = BufReader::new(reader.stdout.take().context("its output")?).lines().next().transpose()?;
-    ensure!(said.as_deref() == Some("idling") && reader.try_wait()?.is_none(), "the reader does not idle");
+    let printed = BufReader::new(reader.stdout.take().context("its output")?).lines().next().transpose()?;
+    ensure!(printed.as_deref() == Some("idling") && reader.try_wait()?.is_none(), "the reader does not idle");
+
     active.power_off()?;
     let cut = Instant::now();
     let ended = reader.wait()?;
@@ -80,17 +84,19 @@ fn limit(home: &ProviderHome) -> Result<()> {
             ["exec", "thermidor.maison.mail", "grep", "-Fx", "* 3", "/run/thermidor/current/send-limits"];
         Ok(radiator_of(&home.home, "mail")?.run("docker", &grep)?)
     })?;
+
     home.client("guards.py", &["send_to_two", "250"])?;
     pull_plug_under_idle_reader(home)?;
     home.client("guards.py", &["send_to_two", "421"])?;
+
     eventually("a mailed event", || {
         let events = home.home.lab.radiator(RADIATORS[0])?.thermidor(&["events", "-o", "json"], 30)?.stdout;
         let events = String::from_utf8(events)?;
-        let told = events
+        let event = events
             .lines()
             .find(|line| line.contains("a message of marie from") && line.contains("only 3 rec"));
-        let told: serde_json::Value = serde_json::from_str(told.with_context(|| events.clone())?)?;
-        ensure!(told["mailed"] == true, "{told}");
+        let event: serde_json::Value = serde_json::from_str(event.with_context(|| events.clone())?)?;
+        ensure!(event["mailed"] == true, "{event}");
         Ok(())
     })
 }
@@ -102,11 +108,13 @@ fn new_domain(home: &ProviderHome) -> Result<()> {
         let mut knotc = home.home.lab.client("knotc");
         output(knotc.args(["-s", "/run/internet/knot.sock", step[0], "example.net"]).args(&step[1..]))?;
     }
+
     let text = std::fs::read_to_string(home.file("home.yaml")?)?;
     let dns =
         text.lines().find(|line| line.trim_start().starts_with("dns:")).context("there is no `dns:`")?;
     home.edit(dns, "      dns: manual")?;
     home.edit("domain: example.org", "domains: [ example.org ]\n      domain: example.net")?;
+
     home.client("guards.py", &["has_new_name", "mail.example.net"])?;
     home.client("guards.py", &["deliver_by_policy", "mail.example.org"])?;
     let records = home.run(&["mail", "dns"], "")?;
@@ -119,6 +127,7 @@ fn former_certificate_is_renewed(home: &ProviderHome) -> Result<()> {
         Ok::<_, anyhow::Error>(output(&mut home.client_command("evening.py", &["shown_certificate"], 30))?)
     };
     let old = eventually("the certificate of the former name on port 993", shown)?;
+
     radiator_of(&home.home, "web")?
         .run("docker", &["exec", "thermidor.maison.web", "sh", "-ec", END_CERTIFICATE])?;
     home.home.run_here(&["service", "restart", "web"])?;

@@ -21,9 +21,9 @@ fn a_device_misses_no_message_when_mail_goes_back_in_time() {
 
 /// The inbox's UIDVALIDITY and HIGHESTMODSEQ.
 fn numbers(home: &Home) -> Result<(u64, u64)> {
-    let answer = imap(home, &["SELECT INBOX (CONDSTORE)"])?;
-    let number = |name| answer.split_once(name)?.1.split_once(']')?.0.parse().ok();
-    number("[UIDVALIDITY ").zip(number("[HIGHESTMODSEQ ")).with_context(|| answer.clone())
+    let response = imap(home, &["SELECT INBOX (CONDSTORE)"])?;
+    let number = |name| response.split_once(name)?.1.split_once(']')?.0.parse().ok();
+    number("[UIDVALIDITY ").zip(number("[HIGHESTMODSEQ ")).with_context(|| response.clone())
 }
 
 /// The folder of mbsync's copy of the inbox.
@@ -49,13 +49,14 @@ impl Device {
              MaildirStore device\nInbox {dir}/INBOX\n\n\
              Channel all\nFar :home:\nNear :device:\nCreate Near\nExpunge Both\nSyncState *\n"
         );
+
         self.run(home, &format!("echo '{settings}' > mbsyncrc; mbsync --config mbsyncrc all"))?;
         let here = self.run(home, "grep -rh ^Subject: INBOX")?;
         for messages in [here, imap(home, &["EXAMINE INBOX", "UID FETCH 1:* BODY.PEEK[HEADER]"])?] {
-            let mut found: Vec<_> =
+            let mut matches: Vec<_> =
                 messages.lines().filter_map(|line| line.strip_prefix("Subject: ")).collect();
-            found.sort_unstable();
-            ensure!(found.join(" ") == subjects, "not {subjects}: {messages}");
+            matches.sort_unstable();
+            ensure!(matches.join(" ") == subjects, "not {subjects}: {messages}");
         }
         Ok(())
     }
@@ -72,9 +73,10 @@ impl Device {
     fn start_over(&self, home: &Home, validity_was: u64, subjects: &str) -> Result<()> {
         until(PATIENCE, "a higher UIDVALIDITY, and the keyword that has no letter", || {
             let is_new = numbers(home).is_ok_and(|(validity, _)| validity > validity_was);
-            let found = imap(home, &["EXAMINE INBOX", "SEARCH KEYWORD k30"]);
-            Ok((is_new && found.is_ok_and(|found| found.contains("* SEARCH "))).then_some(()))
+            let matches = imap(home, &["EXAMINE INBOX", "SEARCH KEYWORD k30"]);
+            Ok((is_new && matches.is_ok_and(|matches| matches.contains("* SEARCH "))).then_some(()))
         })?;
+
         let refusal = self.sync(home, subjects).err().context("mbsync has noticed nothing")?;
         ensure!(refusal.to_string().contains("UIDVALIDITY"), "{refusal}");
         self.run(home, "rm -r INBOX")?;
@@ -87,6 +89,7 @@ fn back_up(home: &Home, device: &Device) -> Result<String> {
     deliver(home, "deleted", "")?;
     deliver(home, "kept", &(1..=30).map(|n| format!("k{n}")).collect::<Vec<_>>().join(" "))?;
     device.sync(home, "deleted kept")?;
+
     let words = home.run_here(&["kit", "print", "-o", "words"])?;
     said_by(home, &["backup", "run"])?;
     wait_for_backup(home, "salon", "mail")?;
@@ -97,8 +100,9 @@ fn back_up(home: &Home, device: &Device) -> Result<String> {
 /// Python's own reader of Maildirs opens an export.
 fn export(home: &Home, device: &Device) -> Result<()> {
     let folder = home.lab.radiator("salon")?.dir().join("export").display().to_string();
-    let said = said_by(home, &["export", "mail", &folder])?;
-    ensure!(said.contains("lacks its later writes") && said.contains("ACCOUNT/Maildir"), "{said}");
+    let output = said_by(home, &["export", "mail", &folder])?;
+    ensure!(output.contains("lacks its later writes") && output.contains("ACCOUNT/Maildir"), "{output}");
+
     let read = r#"import mailbox, sys; print(*sorted(m["Subject"] for m in mailbox.Maildir(sys.argv[1])))"#;
     let account = USER.split('@').next().unwrap_or(USER);
     let subjects =
@@ -114,22 +118,24 @@ fn restore(home: &Home, device: &Device) -> Result<()> {
     device.sync(home, "kept old")?;
     let before = numbers(home)?;
 
-    let said = said_by(home, &["restore", "mail", "--yes"])?;
-    ensure!(said.contains("will drop the mail") && said.contains("`--path mail/boxes`"), "{said}");
+    let output = said_by(home, &["restore", "mail", "--yes"])?;
+    ensure!(output.contains("will drop the mail") && output.contains("`--path mail/boxes`"), "{output}");
     deliver(home, "new", "")?;
     device.delete(home, "old")?;
-    // If mail arrives before anybody has looked, Dovecot's first SELECT finds only that, and the next one the restored mail.
+    // If mail arrives before the inbox is opened, Dovecot's first SELECT finds only that mail, and the next one
+    // finds the restored mail.
     imap(home, &["SELECT INBOX"])?;
     device.sync(home, "deleted kept new")?;
 
-    let said = said_by(home, &["restore", "mail", "--yes", "--undo"])?;
-    ensure!(said.contains("will drop the mail"), "{said}");
+    let output = said_by(home, &["restore", "mail", "--yes", "--undo"])?;
+    ensure!(output.contains("will drop the mail"), "{output}");
     device.sync(home, "kept old")?;
     said_by(home, &["restore", "mail", "--yes", "--keep"])?;
 
-    let said = said_by(home, &["restore", "mail", "--path", "mail/boxes"])?;
-    ensure!(!said.contains("will drop"), "{said}");
+    let output = said_by(home, &["restore", "mail", "--path", "mail/boxes"])?;
+    ensure!(!output.contains("will drop"), "{output}");
     device.sync(home, "deleted kept old")?;
+
     let now = numbers(home)?;
     ensure!(now.0 == before.0 && now.1 > before.1, "{before:?}, then {now:?}");
     ensure!(device.file_of(home, "kept")? == kept, "it was downloaded again");
@@ -142,8 +148,9 @@ fn rescue(home: &Home, device: &Device) -> Result<()> {
     let (validity, _) = numbers(home)?;
     home.join("neuf", &[])?;
     salon.unit("run", |unit| unit.down())??;
-    let said = said_by(home, &["rescue", "--others-are-unplugged"])?;
-    ensure!(said.contains("will download all mail again"), "{said}");
+
+    let output = said_by(home, &["rescue", "--others-are-unplugged"])?;
+    ensure!(output.contains("will download all mail again"), "{output}");
     salon.unit("run", |unit| unit.up())?;
     device.start_over(home, validity, "deleted kept old")?;
 
@@ -159,21 +166,24 @@ fn rescue(home: &Home, device: &Device) -> Result<()> {
 fn recover(home: &mut Home, device: &Device, words: &str) -> Result<()> {
     device.delete(home, "deleted")?;
     device.sync(home, "kept old")?;
+
     let (validity, _) = numbers(home)?;
     home.lab.radiator("salon")?.power_off()?;
     home.switch_to("neuf");
     let neuf = home.lab.radiator("neuf")?;
     neuf.run("sh", &["-ec", r#"find "${THERMIDOR_DATA:?}" -mindepth 1 -delete"#])?;
+
     let paper = neuf.dir().join("paper").display().to_string();
     std::fs::write(&paper, words)?;
     let friend = home.lab.radiator("chalet")?.address().to_string();
     let listen = home.listener("neuf")?;
     let place = ["--friend", &friend, "--radiator", "salon", "--listen", &listen];
-    let said = said_by(
+    let output = said_by(
         home,
         &[&["recover", "--yes", "--kit", &paper, "--others-are-unplugged"], &place[..]].concat(),
     )?;
-    ensure!(said.contains("newer than the last backup") && said.contains("To keep it"), "{said}");
+    ensure!(output.contains("newer than the last backup") && output.contains("To keep it"), "{output}");
+
     home.start_units("neuf", true)?;
     deliver(home, "new", "")?;
     device.start_over(home, validity, "deleted kept new")

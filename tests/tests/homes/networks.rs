@@ -11,7 +11,7 @@ use thermidor_lab::images::record;
 use thermidor_lab::radiator::ENGINE;
 use thermidor_tests::homes::three_radiators::RecordHome;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// A second address of the lab's client, which stands for the internet (RFC 5737).
 const PUBLIC: &str = "198.51.100.1";
 
@@ -24,12 +24,12 @@ fn services(more_of_guest: &str) -> String {
     )
 }
 
-/// Connects from the container of `guest`: `open`, or the error.
+/// Connects from the container of `guest`, and returns `open` or the error.
 fn connect(salon: &Radiator, to: &str) -> String {
     let script = format!("(exec 3<>/dev/tcp/{}) 2>&1 && echo open; true", to.replace(':', "/"));
-    let said =
+    let output =
         salon.run("docker", &["exec", "thermidor.maison.guest", "timeout", "10", "bash", "-c", &script]);
-    said.map_or_else(|e| e.to_string(), |said| said.trim().to_owned())
+    output.map_or_else(|e| e.to_string(), |output| output.trim().to_owned())
 }
 
 fn is_refused(salon: &Radiator, to: &str) -> bool {
@@ -41,12 +41,12 @@ fn is_open(address: &str) -> bool {
 }
 
 fn wait(what: &str, is_so: impl Fn() -> bool) -> Result<()> {
-    Ok(until(PATIENCE, what, || Ok(is_so().then_some(())))?)
+    Ok(until(TIMEOUT, what, || Ok(is_so().then_some(())))?)
 }
 
-/// The command that `status` suggests for a radiator's problem with these words.
-fn advice(status: &Status, radiator: &str, words: &str) -> Option<String> {
-    let problem = status.member(radiator)?.troubles.iter().find(|problem| problem.contains(words))?;
+/// The command that `status` suggests for a radiator's problem that contains this text.
+fn advice(status: &Status, radiator: &str, text: &str) -> Option<String> {
+    let problem = status.member(radiator)?.troubles.iter().find(|problem| problem.contains(text))?;
     Some(problem.split('`').nth(1)?.to_owned())
 }
 
@@ -55,9 +55,11 @@ fn a_port_that_a_firewall_closes_is_a_problem_until_the_advice_is_followed() -> 
     let home = Home::new(thermidor_tests::lab("firewall", &["salon"], &[record()])?, "salon");
     home.form()?;
     let salon = home.lab.radiator("salon")?;
+
     let rules = "add table inet filter; add chain inet filter input { type filter hook input priority 0; policy drop; }; \
                  add rule inet filter input ct state established,related accept; add rule inet filter input iif lo accept";
     salon.run("nft", &[rules])?;
+
     let file = salon.dir().join("home.yaml");
     let radiators = "radiators: { salon: { heats: room, power: 250 } }";
     std::fs::write(&file, format!("home: maison\n{radiators}\nservices:\n{}", services("")))?;
@@ -68,8 +70,8 @@ fn a_port_that_a_firewall_closes_is_a_problem_until_the_advice_is_followed() -> 
         "{applied:?}"
     );
 
-    let is_told = |s: &Status| s.runs_on("shop").is_some() && advice(s, "salon", closed).is_some();
-    let status = home.wait(60, "status to name the port", is_told)?;
+    let is_reported = |s: &Status| s.runs_on("shop").is_some() && advice(s, "salon", closed).is_some();
+    let status = home.wait(60, "status to name the port", is_reported)?;
     let is_reached = || home.lab.as_client(|| is_open(&format!("{}:7001", salon.address()))).unwrap();
     let is_green = || home.run_here(&["status"]).is_ok_and(|screen| screen.starts_with('✓'));
     assert!(!is_reached() && !is_green());
@@ -81,6 +83,7 @@ fn a_port_that_a_firewall_closes_is_a_problem_until_the_advice_is_followed() -> 
     let invited = salon.thermidor(&["invite"], 60)?;
     assert!(String::from_utf8_lossy(&invited.stderr).contains("the firewall closes TCP 7470"), "{invited:?}");
 
+    // Outgoing rules are a problem too.
     let rules = "add chain inet filter output { type filter hook output priority 0; policy drop; }; \
                  add rule inet filter output ct state established,related accept; add rule inet filter output oif lo accept";
     salon.run("nft", &[rules])?;
@@ -107,6 +110,7 @@ fn a_container_reaches_only_what_is_declared() -> Result<()> {
         salon.on_network(|| TcpListener::bind("0.0.0.0:9000"))??,
         bureau.on_network(|| TcpListener::bind("0.0.0.0:9000"))??,
     ];
+
     home.declare(&services(""))?;
     home.home.wait(60, "both to run", |s| s.runs_on("shop").is_some() && s.runs_on("guest").is_some())?;
     let format = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}";
@@ -126,10 +130,12 @@ fn a_container_reaches_only_what_is_declared() -> Result<()> {
     for closed in private.iter().chain([&unpublished]) {
         assert!(is_refused(salon, closed), "{closed}: {}", connect(salon, closed));
     }
-    let names_it = |words: &String| words.starts_with("guest: ") && words.contains(&private[0]);
-    let is_told = |s: &Status| s.member("salon").is_some_and(|salon| salon.troubles.iter().any(names_it));
-    home.home.wait(60, "status to name what was refused", is_told)?;
 
+    let names_it = |text: &String| text.starts_with("guest: ") && text.contains(&private[0]);
+    let is_reported = |s: &Status| s.member("salon").is_some_and(|salon| salon.troubles.iter().any(names_it));
+    home.home.wait(60, "status to name what was refused", is_reported)?;
+
+    // After the rules are flushed, the home's own return by themselves, but Docker's need a restart.
     salon.run("nft", &["flush ruleset"])?;
     wait("the rules to return", || is_refused(salon, &private[0]))?;
     assert_ne!(connect(salon, &format!("{PUBLIC}:9000")), "open", "Docker's rules are gone too");
@@ -141,6 +147,7 @@ fn a_container_reaches_only_what_is_declared() -> Result<()> {
     wait("the way out to return", || connect(salon, &format!("{PUBLIC}:9000")) == "open")?;
     home.home.wait(60, "that problem to end", |s| s.quorum && lacks_rules(s).is_none())?;
 
+    // Another firewall drops the containers' traffic.
     salon.run("nft", &["add table inet wall; add chain inet wall out { type filter hook forward priority 0; policy drop; }"])?;
     let keeps_them_in = |s: &Status| advice(s, "salon", "the firewall keeps containers from the internet");
     let status = home.home.wait(60, "status to name the firewall", |s| keeps_them_in(s).is_some())?;

@@ -8,8 +8,8 @@ const NO_MULTICAST: &str = "add table inet lan; add chain inet lan in { type fil
     add rule inet lan in udp dport 5353 drop";
 
 /// Waits until all radiators are known at these addresses, and everything is as it should be.
-fn found(home: &RecordHome, addresses: [IpAddr; 3]) {
-    let found = home.home.wait(60, "the home to find itself", |s| {
+fn wait_until_found(home: &RecordHome, addresses: [IpAddr; 3]) {
+    let result = home.home.wait(60, "the home to find itself", |s| {
         let mut members = RADIATORS.iter().zip(addresses);
         members.all(|(name, ip)| {
             let at = |a: &String| a.parse::<SocketAddr>().is_ok_and(|a| a.ip() == ip);
@@ -18,7 +18,7 @@ fn found(home: &RecordHome, addresses: [IpAddr; 3]) {
                     .is_some_and(|m| m.state == RadiatorState::On && m.address.as_ref().is_some_and(at))
         }) && s.runs_on(SERVICE).is_some()
     });
-    assert!(found.is_ok(), "{:#}", found.unwrap_err());
+    assert!(result.is_ok(), "{:#}", result.unwrap_err());
 }
 
 /// The commands that give a machine this address and no other.
@@ -39,7 +39,7 @@ fn new_router(home: &RecordHome, network: &str) -> [IpAddr; 3] {
 }
 
 /// Writes lines through each radiator's own address: two of them forward to the third.
-fn serves(home: &RecordHome, addresses: [IpAddr; 3]) {
+fn check_forwarding(home: &RecordHome, addresses: [IpAddr; 3]) {
     for (name, ip) in RADIATORS.iter().zip(addresses) {
         let to = SocketAddr::new(ip, 7000).to_string();
         let writer = home.writer(&to, name).unwrap();
@@ -52,20 +52,22 @@ fn serves(home: &RecordHome, addresses: [IpAddr; 3]) {
 fn radiators_with_new_addresses_are_found_again() {
     let mut home = RecordHome::form("new-address").unwrap();
     home.run_commands_away_from(&["bureau"]).unwrap();
+
     let mut addresses = RADIATORS.map(|name| IpAddr::V4(home.radiator(name).unwrap().address()));
     addresses[1] = "10.77.0.61".parse().unwrap();
     let bureau = home.radiator("bureau").unwrap();
     bureau.run("sh", &["-c", &only_address(addresses[1])]).unwrap();
     bureau.unit("run", |unit| unit.kill9()).unwrap();
-    found(&home, addresses);
+    wait_until_found(&home, addresses);
 
     for network in ["10.88.0.", "fd00:77::"] {
         let addresses = new_router(&home, network);
-        found(&home, addresses);
-        serves(&home, addresses);
+        wait_until_found(&home, addresses);
+        check_forwarding(&home, addresses);
         home.check_replicas().unwrap();
     }
 
+    // Without multicast, a person has to give each radiator the new addresses.
     for radiator in home.home.lab.radiators() {
         radiator.run("nft", &[NO_MULTICAST]).unwrap();
     }
@@ -75,6 +77,6 @@ fn radiators_with_new_addresses_are_found_again() {
             home.home.run_on(here, &["radiator", "readdress", other, &ip.to_string()]).unwrap();
         }
     }
-    found(&home, addresses);
-    serves(&home, addresses);
+    wait_until_found(&home, addresses);
+    check_forwarding(&home, addresses);
 }

@@ -10,11 +10,11 @@ fn an_older_backup_is_not_taken_silently_while_the_newest_cannot_be_reached() {
     homes.radiator("alpes").unwrap().power_off().unwrap();
 
     let to = homes.home.lab.radiator(MAISON[0]).unwrap().dir().join("restored");
-    let said = homes.run(&["restore", NOTES, "--to", to.to_str().unwrap()]).unwrap();
+    let output = homes.run(&["restore", NOTES, "--to", to.to_str().unwrap()]).unwrap();
     let has_it = to.join(NOTES).join("later").exists();
     assert!(
-        has_it || said.text.contains("alpes"),
+        has_it || output.text.contains("alpes"),
         "alpes has a newer backup, but the output does not mention it: {}",
-        said.text
+        output.text
     );
 }

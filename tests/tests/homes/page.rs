@@ -10,7 +10,7 @@ use thermidor_lab::home::Home;
 use thermidor_tests::homes::page::{PORT, PageClient, link_path, page_command};
 use thermidor_tests::lab;
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 const YAML: &str = "\
 home: maison
@@ -27,12 +27,12 @@ notify: { heartbeat: \"http://127.0.0.1:9/sesame\" }
 stores: []
 ";
 
-fn soon(what: &str, is_so: impl Fn() -> bool) {
-    let look = || {
+fn wait_until(what: &str, is_so: impl Fn() -> bool) {
+    let poll = || {
         std::thread::sleep(Duration::from_millis(200));
         Ok(is_so().then_some(()))
     };
-    until(PATIENCE, what, look).unwrap();
+    until(TIMEOUT, what, poll).unwrap();
 }
 
 fn three_radiators(test: &str) -> Home {
@@ -62,19 +62,19 @@ fn target(home: &Home) -> Option<f64> {
 
 #[test]
 fn every_route_is_open_to_its_roles_and_to_no_other() {
-    // Who may call each, as letters: n nobody, r read, f family, a admin; capitals over HTTPS.
+    // The letters say who may call a route: n nobody, r read, f family, a admin. Capitals stand for HTTPS.
     let all = "nrfaNRFA";
-    let look = "rfaRFA";
+    let view = "rfaRFA";
     let inspect = "rRA";
     let heat = "faFA";
     let mail = "FA";
     let admin = "A";
     let api = [
-        ("GET", "/api/v1/status", look),
-        ("GET", "/api/v1/problems", look),
-        ("GET", "/api/v1/stream", look),
-        ("GET", "/api/v1/energy", look),
-        ("GET", "/api/v1/history/{name}", look),
+        ("GET", "/api/v1/status", view),
+        ("GET", "/api/v1/problems", view),
+        ("GET", "/api/v1/stream", view),
+        ("GET", "/api/v1/energy", view),
+        ("GET", "/api/v1/history/{name}", view),
         ("GET", "/api/v1/events", inspect),
         ("GET", "/api/v1/backups", inspect),
         ("GET", "/api/v1/services/{name}/explanation", inspect),
@@ -104,9 +104,9 @@ fn every_route_is_open_to_its_roles_and_to_no_other() {
         ("GET", "/link/none", all),
         ("POST", "/link/none", all),
         ("POST", "/language", all),
-        ("GET", "/me", look),
-        ("GET", "/rooms/salon", look),
-        ("GET", "/stream?screen=/", look),
+        ("GET", "/me", view),
+        ("GET", "/rooms/salon", view),
+        ("GET", "/stream?screen=/", view),
         ("GET", "/stream?screen=/mail", heat),
         ("GET", "/stream?screen=/system", admin),
         ("GET", "/mail", heat),
@@ -134,43 +134,44 @@ fn every_route_is_open_to_its_roles_and_to_no_other() {
         ("POST", r#"/do {"do":"set-mode","mode":"summer"}"#, admin),
         ("POST", r#"/do {"do":"revoke","who":"nobody"}"#, admin),
         ("POST", r#"/do {"do":"edit","revision":0,"text":"","apply":true}"#, admin),
-        ("POST", "/logout", look),
+        ("POST", "/logout", view),
     ];
+
     let home = three_radiators("page-roles");
     let mut clients = Vec::new();
     for (letter, role) in [('r', Some("read")), ('n', None), ('f', Some("family")), ('a', Some("admin"))] {
-        let [one, other] = [(); 2].map(|()| role.map_or("none".to_owned(), |role| token(&home, role)));
+        let new_token = || role.map_or("none".to_owned(), |role| token(&home, role));
+        let one = new_token();
+        let other = new_token();
         let at = address(&home, if letter == 'a' { "bureau" } else { "salon" });
         let secure = || PageClient::secure(&home, address(&home, "cave"));
         clients.push((letter, PageClient::plain(&home, at), one));
-        soon("the page's port", || clients.last().unwrap().1.get("/").is_ok() && secure().is_ok());
+        wait_until("the page's port", || clients.last().unwrap().1.get("/").is_ok() && secure().is_ok());
         clients.push((letter.to_ascii_uppercase(), secure().unwrap(), other));
     }
+
     let described = clients[0].1.get("/api/v1/openapi.json").unwrap().json().unwrap();
     let operations =
         described["paths"].as_object().unwrap().values().map(|path| path.as_object().unwrap().len());
     assert_eq!(operations.sum::<usize>(), api.len(), "a route is missing in this test");
+
     let admitted = |(letter, client, token): &(char, PageClient<'_>, String)| {
         let client = client.with_token(token);
         let mut wrong = Vec::new();
         for (method, route, allowed) in api.iter().chain(&pages) {
             // No radiator or service has that name, so an admin changes nothing.
-            let (path, deed) = route.split_once(' ').unwrap_or((route, ""));
-            let more = if deed.is_empty() {
+            let (path, form_action) = route.split_once(' ').unwrap_or((route, ""));
+            let more = if form_action.is_empty() {
                 vec![]
             } else {
-                vec!["--data-urlencode".to_owned(), format!("deed={deed}")]
+                vec!["--data-urlencode".to_owned(), format!("deed={form_action}")]
             };
-            let answer = client
-                .send(
-                    method,
-                    &path.replace("{name}", "attic"),
-                    &Vec::from_iter(more.iter().map(String::as_str)),
-                )
-                .unwrap();
-            let is_refused = [401, 403].contains(&answer.status) || answer.body.contains("event: gone");
-            if is_refused == allowed.contains(*letter) || answer.status >= 500 {
-                wrong.push(format!("{letter}: {method} {route}: {}", answer.status));
+            let arguments: Vec<_> = more.iter().map(String::as_str).collect();
+            let response = client.send(method, &path.replace("{name}", "attic"), &arguments).unwrap();
+
+            let is_refused = [401, 403].contains(&response.status) || response.body.contains("event: gone");
+            if is_refused == allowed.contains(*letter) || response.status >= 500 {
+                wrong.push(format!("{letter}: {method} {route}: {}", response.status));
             }
         }
         wrong
@@ -178,7 +179,7 @@ fn every_route_is_open_to_its_roles_and_to_no_other() {
     // The admin comes last, because nobody can set a target once it is summer.
     let (admins, others): (Vec<_>, Vec<_>) = clients.iter().partition(|(letter, ..)| *letter == 'A');
     let mut wrong: Vec<String> = std::thread::scope(|scope| {
-        let threads = Vec::from_iter(others.into_iter().map(|client| scope.spawn(|| admitted(client))));
+        let threads: Vec<_> = others.into_iter().map(|client| scope.spawn(|| admitted(client))).collect();
         threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
     });
     wrong.extend(admins.into_iter().flat_map(admitted));
@@ -189,15 +190,18 @@ fn every_route_is_open_to_its_roles_and_to_no_other() {
 #[test]
 fn the_page_opens_when_asked_and_keeps_strangers_out() {
     let home = three_radiators("page-guards");
-    let (bureau, at) = (home.lab.radiator("bureau").unwrap(), address(&home, "bureau"));
+    let bureau = home.lab.radiator("bureau").unwrap();
+    let at = address(&home, "bureau");
     let plain = PageClient::plain(&home, at);
     plain.get("/").expect_err("nobody has asked for the page");
+
     let invitation = link(&home, &["invite", "<b>Zoé"]);
-    soon("the port", || {
+    wait_until("the port", || {
         bureau.run("ss", &["-Hltn", &format!("sport = {PORT}")]).is_ok_and(|it| !it.is_empty())
     });
     assert_eq!(bureau.pids_of("page-process"), [0; 0], "nobody looks");
 
+    // The first visitor starts the page's process, which has no privileges.
     let visitor = plain.get("/").unwrap();
     assert!(visitor.body.contains("The home is ready.") && !visitor.body.contains('°'), "{visitor:?}");
     let [pid] = bureau.pids_of("page-process")[..] else { panic!("not one process") };
@@ -211,7 +215,7 @@ fn the_page_opens_when_asked_and_keeps_strangers_out() {
     // The next visitor starts it again.
     std::thread::sleep(Duration::from_secs(2));
     output(std::process::Command::new("kill").args(["-9", &pid.to_string()])).unwrap();
-    soon("its end", || bureau.pids_of("page-process").is_empty());
+    wait_until("its end", || bureau.pids_of("page-process").is_empty());
     std::thread::sleep(Duration::from_secs(3));
     assert!(!home.run_on("bureau", &["status"]).unwrap().contains("web page"));
 
@@ -220,6 +224,8 @@ fn the_page_opens_when_asked_and_keeps_strangers_out() {
     }
     let family = plain.logged_in(&invitation).unwrap();
     assert_eq!(plain.form(&invitation, &[]).unwrap().status, 410);
+
+    // Requests from another origin or for another host, and oversized ones, change nothing.
     let tap = r#"deed={"do":"target","radiator":"salon","celsius":21.5}"#;
     for origin in [format!("Origin: http://{at}:8080"), format!("Origin: https://{at}:{PORT}")] {
         assert_eq!(
@@ -232,10 +238,11 @@ fn the_page_opens_when_asked_and_keeps_strangers_out() {
     let rebound = family.with_header("Host: evil.example:7472").get("/").unwrap();
     assert!(rebound.status == 421 && rebound.body.contains("page.names"), "{rebound:?}");
     assert_eq!(family.form("/do", &[("deed", &"x".repeat(20_000))]).unwrap().status, 413);
-    soon("the declared target", || target(&home) == Some(20.0));
+
+    wait_until("the declared target", || target(&home) == Some(20.0));
     assert_eq!(family.form("/do", &[tap.split_once('=').unwrap()]).unwrap().status, 303);
-    soon("the new target", || target(&home) == Some(21.5));
-    soon("who did it", || {
+    wait_until("the new target", || target(&home) == Some(21.5));
+    wait_until("who did it", || {
         home.run_here(&["events"]).unwrap().contains("<b>Zoé ran `thermidor target salon 21.5 --until 4h`")
     });
 
@@ -248,19 +255,9 @@ fn the_page_opens_when_asked_and_keeps_strangers_out() {
     assert!(admin.get("/system").unwrap().body.contains("&lt;b&gt;Zoé"));
     edits_as_the_command_does(&home, &admin);
 
-    let metrics = plain.with_token(&token(&home, "read")).get("/metrics").unwrap().body;
-    assert!(metrics.contains("thermidor_temperature_celsius{radiator=\"salon\"} 19.3\n"), "{metrics}");
-    assert!(!metrics.contains("thermidor_temperature_celsius{radiator=\"cave\"}"), "it is unknown");
-    let mut promtool = std::process::Command::new("promtool")
-        .args(["check", "metrics"])
-        .stdin(Stdio::piped())
-        .spawn()
-        .unwrap();
-    promtool.stdin.take().unwrap().write_all(metrics.as_bytes()).unwrap();
-    assert!(promtool.wait().unwrap().success());
-    let rules = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/prometheus/alerts.yml");
-    output(std::process::Command::new("promtool").args(["check", "rules", rules])).unwrap();
+    metrics_pass_promtool(&home, &plain);
 
+    // Removing a person ends their stream and their login.
     let mut stream =
         family.curl("/stream?screen=/").args(["-m", "80"]).stdout(Stdio::piped()).spawn().unwrap();
     let mut lines =
@@ -269,13 +266,31 @@ fn the_page_opens_when_asked_and_keeps_strangers_out() {
     home.run_here(&["page", "rm", "<b>Zoé"]).unwrap();
     assert!(lines.any(|line| line == "event: gone") && stream.wait().unwrap().success());
     assert_eq!(family.get("/rooms/salon").unwrap().status, 401);
+
     assert!(plain.flood(2000).unwrap().contains(&"429".to_owned()));
 
     home.apply(&format!("{YAML}page: false\n")).unwrap();
-    soon("the port to close", || plain.get("/").is_err() && bureau.pids_of("page-process").is_empty());
+    wait_until("the port to close", || plain.get("/").is_err() && bureau.pids_of("page-process").is_empty());
 }
 
-/// What a browser gets back from `/login`, an app at a radiator's address does not.
+fn metrics_pass_promtool(home: &Home, plain: &PageClient<'_>) {
+    let metrics = plain.with_token(&token(home, "read")).get("/metrics").unwrap().body;
+    assert!(metrics.contains("thermidor_temperature_celsius{radiator=\"salon\"} 19.3\n"), "{metrics}");
+    assert!(!metrics.contains("thermidor_temperature_celsius{radiator=\"cave\"}"), "it is unknown");
+
+    let mut promtool = std::process::Command::new("promtool")
+        .args(["check", "metrics"])
+        .stdin(Stdio::piped())
+        .spawn()
+        .unwrap();
+    promtool.stdin.take().unwrap().write_all(metrics.as_bytes()).unwrap();
+    assert!(promtool.wait().unwrap().success());
+
+    let rules = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/prometheus/alerts.yml");
+    output(std::process::Command::new("promtool").args(["check", "rules", rules])).unwrap();
+}
+
+/// A browser gets its login back from `/login`, but an app at a radiator's address does not.
 fn no_cookie_opens_the_page(home: &Home, plain: &PageClient<'_>, token: &str) {
     let screen = plain.with_token(token).get("/").unwrap();
     let set = screen.header("set-cookie").unwrap();
@@ -293,8 +308,8 @@ fn no_cookie_opens_the_page(home: &Home, plain: &PageClient<'_>, token: &str) {
     for (radiator, path) in [("salon", "/login"), ("salon", path), ("bureau", "/login")] {
         let url = format!("{}{path}", plain.origin);
         let arguments = ["-si", "--noproxy", "*", "-d", "", "-H", &origin, "-H", &cookie, &url];
-        let answer = home.lab.radiator(radiator).unwrap().run("curl", &arguments).unwrap();
-        assert!(answer.starts_with("HTTP/1.1 401"), "{radiator}: {answer}");
+        let response = home.lab.radiator(radiator).unwrap().run("curl", &arguments).unwrap();
+        assert!(response.starts_with("HTTP/1.1 401"), "{radiator}: {response}");
     }
 }
 
@@ -328,6 +343,7 @@ fn edits_as_the_command_does(home: &Home, admin: &PageClient<'_>) {
             && home.run_here(&["home-yaml"]).unwrap().contains("target: 20"),
         "{plan}"
     );
+
     let consent = between(&plan, "name=\"apply\" value=\"", '"');
     assert!(
         send(&shown.replace("target: 20", "target: 23"), &consent).body.contains("The plan"),
@@ -347,10 +363,14 @@ fn without_a_majority_the_page_answers_at_its_name_and_shows_its_own_room() {
     let plain = PageClient::plain(&home, address(&home, "salon"));
     let salon = address(&home, "salon");
     let family = plain.logged_in(&link(&home, &["invite", "marie"])).unwrap();
+
     ["bureau", "cave"].into_iter().for_each(|name| home.lab.radiator(name).unwrap().power_off().unwrap());
-    soon("the first sentence", || plain.get("/").unwrap().body.contains("2 of 3 computers don’t answer."));
+    wait_until("the first sentence", || {
+        plain.get("/").unwrap().body.contains("2 of 3 computers don’t answer.")
+    });
     let page = family.with_header("Accept-Language: de").get("/").unwrap().body;
     assert!(page.contains("19<span>,3</span>") && page.contains("Zu wenige Computer antworten"), "{page}");
+
     let tap = family
         .send(
             "PUT",
@@ -362,17 +382,17 @@ fn without_a_majority_the_page_answers_at_its_name_and_shows_its_own_room() {
 
     let made = page_command(&home, &[]).unwrap();
     assert_eq!(made["role"], "read");
-    let looker = plain.logged_in(&link_path(&made, "http").unwrap()).unwrap();
+    let viewer = plain.logged_in(&link_path(&made, "http").unwrap()).unwrap();
     assert_eq!(
-        [looker.get("/rooms/salon").unwrap().status, looker.get("/system").unwrap().status],
+        [viewer.get("/rooms/salon").unwrap().status, viewer.get("/system").unwrap().status],
         [200, 403]
     );
 
-    let mut question = home.lab.client("python3");
-    let ask = "import socket, sys; s = socket.socket(type=socket.SOCK_DGRAM); s.settimeout(20); \
+    let mut query = home.lab.client("python3");
+    let script = "import socket, sys; s = socket.socket(type=socket.SOCK_DGRAM); s.settimeout(20); \
                s.setsockopt(0, socket.IP_MULTICAST_IF, socket.inet_aton(sys.argv[1])); \
                s.sendto(b'\\0\\7\\0\\0\\0\\1\\0\\0\\0\\0\\0\\0\\6maison\\5local\\0\\0\\1\\0\\1', ('224.0.0.251', 5353)); \
                print(socket.inet_ntoa(s.recv(512)[-4:]))";
-    question.args(["-c", ask, &thermidor_lab::switch::address(thermidor_lab::CLIENT).to_string()]);
-    assert_eq!(output(&mut question).unwrap().trim(), salon.to_string());
+    query.args(["-c", script, &thermidor_lab::switch::address(thermidor_lab::CLIENT).to_string()]);
+    assert_eq!(output(&mut query).unwrap().trim(), salon.to_string());
 }

@@ -11,8 +11,8 @@ use thermidor_model::timing::Timing;
 use thermidor_planner::placement::START_GUARD;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome};
 
-fn is_record(words: &[String]) -> bool {
-    words.iter().any(|word| word == "/usr/local/bin/record")
+fn is_record(args: &[String]) -> bool {
+    args.iter().any(|word| word == "/usr/local/bin/record")
 }
 
 #[test]
@@ -20,6 +20,7 @@ fn the_active_cut_off_hands_over_and_what_it_had_acknowledged_is_there() {
     RecordHome::test(|home| {
         let active = home.active().unwrap();
         home.run_commands_away_from(&[&active]).unwrap();
+
         let cut = |home: &RecordHome| -> Result<()> {
             home.home.lab.cut_all(&active)?;
             home.home.wait(30, "a failover", |s| s.runs_on("record").is_some_and(|r| r != active))?;
@@ -28,6 +29,7 @@ fn the_active_cut_off_hands_over_and_what_it_had_acknowledged_is_there() {
         };
         let delivered = home.audit_during(cut).unwrap();
         println!("active cut off: longest gap {} ms", delivered.longest_gap_ms);
+
         // The service can return to a radiator on which it was fenced.
         let back = |home: &RecordHome| -> Result<()> {
             home.home.run_here(&["move", "record", &active])?;
@@ -56,6 +58,7 @@ fn one_way_cuts_and_a_cut_leader_heal() {
             };
             home.audit_during(cut).unwrap();
         }
+
         let leader = home.leader().unwrap();
         home.run_commands_away_from(&[&leader]).unwrap();
         let cut = |home: &RecordHome| -> Result<()> {
@@ -98,6 +101,7 @@ fn a_leader_bears_a_short_freeze_and_gives_way_to_a_one_way_cut() {
                 home.radiator(&leader)?.freeze()?;
                 std::thread::sleep(Duration::from_millis(100));
                 home.radiator(&leader)?.thaw()?;
+
                 // On a busy machine some freezes take longer than intended.
                 let is_short = began.elapsed() < borne_for;
                 // An election that the freeze has caused is over by then.
@@ -114,6 +118,7 @@ fn a_leader_bears_a_short_freeze_and_gives_way_to_a_one_way_cut() {
             anyhow::bail!("only {borne} freezes were short")
         };
         home.audit_during(bears).unwrap();
+
         let leader = home.leader().unwrap();
         home.run_commands_away_from(&[&leader]).unwrap();
         let cut = |home: &RecordHome| -> Result<()> {
@@ -138,6 +143,7 @@ fn a_frozen_active_writes_and_serves_nothing_after_it_wakes() {
         let direct = format!("{}:7000", home.radiator(&active).unwrap().address());
         let client = home.writer(&direct, "direct").unwrap();
         let before = home.radiator(&active).unwrap().pids_where(is_record);
+
         let freeze = |home: &RecordHome| -> Result<()> {
             home.radiator(&active)?.freeze()?;
             home.home.wait(30, "a failover", |s| s.runs_on("record").is_some_and(|r| r != active))?;
@@ -151,6 +157,7 @@ fn a_frozen_active_writes_and_serves_nothing_after_it_wakes() {
             Ok(until(Duration::from_secs(20), "the old instance to be killed", ended)?)
         };
         home.audit_during(freeze).unwrap();
+
         let delivered: DeliveryReport = client.stop().unwrap();
         assert!(delivered.acknowledged.len() > 50 && delivered.refused.is_empty(), "{delivered:?}");
         home.add_acknowledged(&delivered);
@@ -175,6 +182,7 @@ fn freeze_guard(home: &mut RecordHome, thaw_when: impl FnOnce(&RecordHome, &str)
     let epoch_before = epoch(&home.home.wait(30, "the address to follow the service", with_address).unwrap());
     let before = home.radiator(&active).unwrap().pids_where(is_record);
     assert!(!before.is_empty(), "the service runs on {active}");
+
     let freeze = |home: &RecordHome| -> Result<()> {
         let guard = home.radiator(&active)?;
         guard.unit("guard", |u| u.signal(rustix::process::Signal::STOP))?;
@@ -184,6 +192,7 @@ fn freeze_guard(home: &mut RecordHome, thaw_when: impl FnOnce(&RecordHome, &str)
     };
     let delivered = home.audit_during(freeze).unwrap();
     println!("guard frozen: longest gap {} ms", delivered.longest_gap_ms);
+
     let now = home.radiator(&active).unwrap().pids_where(is_record);
     let status = home.wait_until_healed().unwrap();
     if epoch(&status) == epoch_before {
@@ -221,26 +230,29 @@ fn service_and_address_return_after_their_guard_was_frozen_for_longer_than_a_lea
     });
 }
 
-/// As after `systemctl stop thermidor-guard`.
+/// The guard stays stopped, as after `systemctl stop thermidor-guard`.
 #[test]
 fn a_service_whose_guard_was_stopped_ends_there_and_goes_elsewhere() {
     RecordHome::test(|home| {
         let active = home.active().unwrap();
         home.run_commands_away_from(&[&active]).unwrap();
         let before = home.radiator(&active).unwrap().pids_where(is_record);
+
         let stop = |home: &RecordHome| -> Result<()> {
             let radiator = home.radiator(&active)?;
             radiator.unit("guard", |u| u.down())??;
             home.home.wait(30, "another radiator", |s| s.runs_on("record").is_some_and(|r| r != active))?;
             let now = radiator.pids_where(is_record);
             ensure_ended(&before, &now)?;
+
             let names_it = |s: &Status| {
-                let troubles = s.member(&active).map(|member| &member.troubles);
-                troubles.is_some_and(|troubles| troubles.iter().any(|words| words.contains(START_GUARD)))
+                let problems = s.member(&active).map(|member| &member.troubles);
+                problems.is_some_and(|problems| problems.iter().any(|text| text.contains(START_GUARD)))
             };
             home.home.wait(10, "the command that starts the guard", names_it)?;
             Ok(radiator.unit("guard", |u| u.up())?)
         };
+
         let delivered = home.audit_during(stop).unwrap();
         println!("guard stopped: longest gap {} ms", delivered.longest_gap_ms);
     });

@@ -9,7 +9,7 @@ use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
 const LAMP: &str = "  lamp:\n    image: thermidor/record:1\n    command: [\"sleep\", \"infinity\"]\n";
 /// Our own units, without the engine.
-const OURS: [&str; 3] = ["guard", "ingress", "run"];
+const OWN_UNITS: [&str; 3] = ["guard", "ingress", "run"];
 
 /// How long a killed container must stay away. There is no event to wait for when nothing may happen.
 const STAYS_AWAY: Duration = Duration::from_secs(3);
@@ -23,6 +23,7 @@ fn running(radiator: &Radiator) -> Result<String> {
 #[test]
 fn radiators_unplugged_with_lost_page_caches_have_everything_acknowledged() {
     let mut home = RecordHome::form_on("blackout", &|o| o.disk_mib = Some(480), &[]).unwrap();
+
     // Check first that the power cut really loses data that is only in the page cache.
     let lost = |home: &RecordHome| -> Result<()> {
         let active = home.active()?;
@@ -30,12 +31,14 @@ fn radiators_unplugged_with_lost_page_caches_have_everything_acknowledged() {
         home.radiator(&active)?.power_off()?;
         home.home.wait(30, "a failover", |s| s.runs_on(SERVICE).is_some_and(|r| r != active))?;
         home.wait_for_lines(&home.service_address(), &home.round_prefix(), 50)?;
+
         home.radiator(&active)?.power_on()?;
         let gone = "[ -s $THERMIDOR_DATA/unwritten ] || echo lost";
-        let left = home.radiator(&active)?.run("sh", &["-c", gone])?;
-        ensure!(left.trim() == "lost", "the page cache was kept");
+        let output = home.radiator(&active)?.run("sh", &["-c", gone])?;
+        ensure!(output.trim() == "lost", "the page cache was kept");
         Ok(())
     };
+
     let active = home.active().unwrap();
     home.run_commands_away_from(&[&active]).unwrap();
     home.audit_during(lost).unwrap();
@@ -44,13 +47,15 @@ fn radiators_unplugged_with_lost_page_caches_have_everything_acknowledged() {
         for name in RADIATORS {
             home.radiator(name)?.power_off()?;
         }
+
         for name in RADIATORS {
             let radiator = home.radiator(name)?;
-            for unit in OURS {
+            for unit in OWN_UNITS {
                 let has_ended = || radiator.unit(unit, |u| u.pid().is_none().then_some(()));
                 until(Duration::from_secs(30), &format!("{unit} to end on {name}"), has_ended)?;
             }
         }
+
         for name in RADIATORS {
             home.radiator(name)?.power_on()?;
         }
@@ -67,17 +72,20 @@ fn what_an_engine_starts_at_boot_without_a_lease_is_killed_and_has_written_nothi
     home.declare(LAMP).unwrap();
     let status = home.home.wait(60, "the lamp", |s| s.runs_on("lamp").is_some()).unwrap();
     let rebooted = status.runs_on("lamp").unwrap().to_owned();
+
     home.home.run_here(&["move", SERVICE, &rebooted]).unwrap();
     home.home.wait(60, "both services on one radiator", |s| s.runs_on(SERVICE) == Some(&rebooted)).unwrap();
     home.run_commands_away_from(&[&rebooted]).unwrap();
+
     let boot = |home: &RecordHome| -> Result<()> {
         let radiator = home.radiator(&rebooted)?;
         let always = ["update", "--restart=always", "thermidor.maison.lamp", "thermidor.maison.record"];
         radiator.run("docker", &always)?;
-        for unit in OURS {
+        for unit in OWN_UNITS {
             radiator.unit(unit, |u| u.down9())?;
         }
         radiator.power_off()?;
+
         let elsewhere = |s: &thermidor_lab::home::Status| {
             [SERVICE, "lamp"].iter().all(|name| s.runs_on(name).is_some_and(|r| r != rebooted))
         };
@@ -88,13 +96,14 @@ fn what_an_engine_starts_at_boot_without_a_lease_is_killed_and_has_written_nothi
         radiator.engine_ready()?;
         let both = || Ok(running(radiator).is_ok_and(|names| names.contains("lamp")).then_some(()));
         until(Duration::from_secs(60), "the engine to start the lamp", both)?;
+
         let record = radiator
             .run("docker", &["inspect", "--format", "{{.RestartCount}}", "thermidor.maison.record"])?;
         println!("the engine started the record {} times", record.trim());
-        let left = radiator.run("sh", &["-c", "ls -A $THERMIDOR_DATA/volumes/record/mnt"])?;
-        ensure!(left.trim().is_empty(), "it wrote below the mountpoint: {left}");
+        let output = radiator.run("sh", &["-c", "ls -A $THERMIDOR_DATA/volumes/record/mnt"])?;
+        ensure!(output.trim().is_empty(), "it wrote below the mountpoint: {output}");
 
-        for unit in OURS {
+        for unit in OWN_UNITS {
             radiator.unit(unit, |u| u.up())?;
         }
         let none = || Ok(running(radiator).is_ok_and(|names| names.trim().is_empty()).then_some(()));
@@ -105,5 +114,6 @@ fn what_an_engine_starts_at_boot_without_a_lease_is_killed_and_has_written_nothi
         ensure!(status.service("lamp").is_some_and(|s| s.epoch == epoch), "the other lamp was not disturbed");
         Ok(())
     };
+
     home.audit_during(boot).unwrap();
 }

@@ -10,11 +10,11 @@ use thermidor_lab::home::Home;
 use thermidor_lab::home_images;
 
 const RADIATORS: [&str; 2] = ["salon", "bureau"];
-/// How long the probe may take to notice, s.
-const NOTICE_S: u64 = 60;
+/// How long the probe may take to notice a change.
+const NOTICE_TIMEOUT_S: u64 = 60;
 
-/// How long `thermidor add` may take, s.
-const ADD_S: u64 = 180;
+/// How long `thermidor add` may take.
+const ADD_TIMEOUT_S: u64 = 180;
 
 /// The home before it has mail.
 fn yaml(address: &str) -> String {
@@ -32,17 +32,20 @@ fn add_mail(home: &Home) -> Result<()> {
     let file = radiator.dir().join("home.yaml");
     let address = home.lab.floating().to_string();
     std::fs::write(&file, yaml(&address))?;
+
     let path = file.to_string_lossy();
     let args = ["add", "mail", "--domain", "maison.example", "--account", "marie", "--file", &path, "--yes"];
-    let said = radiator.thermidor(&args, ADD_S)?;
-    let text = String::from_utf8(said.stdout)?;
+    let output = radiator.thermidor(&args, ADD_TIMEOUT_S)?;
+
+    let text = String::from_utf8(output.stdout)?;
     let wanted =
         format!("marie@maison.example: IMAP {address} port 993 (TLS), SMTP {address} port 587 (STARTTLS)");
-    let steps = String::from_utf8(said.stderr)?;
-    ensure!(said.status.success() && text.lines().last() == Some(&wanted), "{text}\n{steps}");
+    let steps = String::from_utf8(output.stderr)?;
+    ensure!(output.status.success() && text.lines().last() == Some(&wanted), "{text}\n{steps}");
     ensure!(text.contains("marie@maison.example has the password "), "{text}");
     let (checks, rest) = steps.split_once("✓ declared").unwrap_or_default();
     ensure!(checks.contains("✓ no firewall") && rest.matches('✓').count() == 4, "{steps}");
+
     let written = std::fs::read_to_string(&file)?;
     home.apply(&written.replace("    settings:\n", "    settings:\n      probe_every: 5s\n"))
 }
@@ -64,19 +67,19 @@ impl Mail {
     }
 
     fn shown(&self) -> Result<Value> {
-        let said = self
+        let output = self
             .home
             .lab
             .radiator(RADIATORS[0])?
             .thermidor(&["service", "show", "mail", "-o", "json"], 10)?;
-        let value: Value = serde_json::from_slice(&said.stdout).context("service show in JSON")?;
+        let value: Value = serde_json::from_slice(&output.stdout).context("service show in JSON")?;
         Ok(value["items"][0].clone())
     }
 
     /// Waits until the service's status meets a condition.
     fn until(&self, what: &str, wanted: impl Fn(&Value) -> bool) -> Result<Value> {
         let mut last = Value::Null;
-        until(Duration::from_secs(NOTICE_S), what, || {
+        until(Duration::from_secs(NOTICE_TIMEOUT_S), what, || {
             std::thread::sleep(Duration::from_millis(200));
             last = self.shown().unwrap_or(Value::Null);
             Ok(wanted(&last).then(|| last.clone()))
@@ -85,15 +88,15 @@ impl Mail {
     }
 
     fn events(&self) -> Result<Vec<Value>> {
-        let said = self.home.lab.radiator(RADIATORS[0])?.thermidor(&["events", "-o", "json"], 10)?;
-        let text = String::from_utf8(said.stdout)?;
+        let output = self.home.lab.radiator(RADIATORS[0])?.thermidor(&["events", "-o", "json"], 10)?;
+        let text = String::from_utf8(output.stdout)?;
         text.lines().map(|line| Ok(serde_json::from_str(line)?)).collect()
     }
 
-    fn told(&self, words: &str) -> Result<()> {
-        until(Duration::from_secs(60), words, || {
+    fn wait_for_mailed_event(&self, text: &str) -> Result<()> {
+        until(Duration::from_secs(60), text, || {
             let events = self.events().unwrap_or_default();
-            let is_it = |e: &&Value| e["text"].as_str().is_some_and(|t| t.contains(words));
+            let is_it = |e: &&Value| e["text"].as_str().is_some_and(|t| t.contains(text));
             Ok(events.iter().find(is_it).map(|e| e["mailed"] == true).filter(|mailed| *mailed))
         })?;
         Ok(())
@@ -119,13 +122,14 @@ fn mail_is_probed_like_by_a_client_and_a_change_of_its_health_is_reported() {
     let sick = mail.until("the probe to fail", |s| s["state"] == "sick").unwrap();
     assert_eq!(sick["probe"]["healthy"], false);
     assert!(!sick["probe"]["trouble"].as_str().unwrap().is_empty(), "{sick}");
-    mail.told("mail is unhealthy on").unwrap();
+
+    mail.wait_for_mailed_event("mail is unhealthy on").unwrap();
     assert_eq!(sick["active"], active.as_str(), "sick is no reason to move");
 
     radiator.run("rm", &[&boxes]).unwrap();
     radiator.run("mv", &[&format!("{boxes}.away"), &boxes]).unwrap();
     let again = mail.until("mail to work again", |s| s["probe"]["healthy"] == true).unwrap();
-    mail.told("solved after").unwrap();
+    mail.wait_for_mailed_event("solved after").unwrap();
     assert_eq!((&again["active"], &again["epoch"]), (&well["active"], &well["epoch"]), "nothing moved");
 
     // After a move the new instance is probed at once, by its own radiator.
@@ -140,9 +144,9 @@ fn mail_is_probed_like_by_a_client_and_a_change_of_its_health_is_reported() {
 /// There is exactly one event for the failure and one for the recovery.
 fn ensure_quiet(mail: &Mail) -> Result<()> {
     let events = mail.events()?;
-    for words in ["is unhealthy on", "solved after"] {
-        let times = events.iter().filter(|e| e["text"].as_str().is_some_and(|t| t.contains(words))).count();
-        ensure!(times == 1, "there are {times} events with `{words}`: {events:?}");
+    for text in ["is unhealthy on", "solved after"] {
+        let times = events.iter().filter(|e| e["text"].as_str().is_some_and(|t| t.contains(text))).count();
+        ensure!(times == 1, "there are {times} events with `{text}`: {events:?}");
     }
     Ok(())
 }

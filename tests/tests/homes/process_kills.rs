@@ -31,8 +31,8 @@ fn kill_unit(radiator: &Radiator, unit: &str) -> Result<()> {
     Ok(())
 }
 
-fn is_record(words: &[String]) -> bool {
-    words.iter().any(|word| word == "/usr/local/bin/record")
+fn is_record(args: &[String]) -> bool {
+    args.iter().any(|word| word == "/usr/local/bin/record")
 }
 
 fn container(radiator: &Radiator) -> Vec<u32> {
@@ -56,10 +56,12 @@ fn a_leader_that_is_asked_to_stop_passes_the_leadership_on() {
     RecordHome::test(|home| {
         let leader = home.leader().unwrap();
         home.run_commands_away_from(&[&leader]).unwrap();
+
         let radiator = home.radiator(&leader).unwrap();
         radiator.unit("run", |unit| unit.down()).unwrap().unwrap();
         let log = std::fs::read_to_string(radiator.dir().join("logs/run.log")).unwrap();
         radiator.unit("run", |unit| unit.up()).unwrap();
+
         let last_stop = log.rsplit("the daemon was asked to stop").next().unwrap();
         assert!(last_stop.contains("passed the leadership on"), "{last_stop}");
         home.wait_until_healed().unwrap();
@@ -75,11 +77,13 @@ fn a_new_daemon_waits_for_a_slow_volume_process_and_kills_nothing() {
         let radiator = home.radiator(&active).unwrap();
         let before = container(radiator);
         let volume = radiator.pids_of("volume-process")[0].to_string();
+
         radiator.run("kill", &["-STOP", &volume]).unwrap();
         let killed = kill_unit(radiator, "run");
         std::thread::sleep(Duration::from_secs(3));
         radiator.run("kill", &["-CONT", &volume]).unwrap();
         killed.unwrap();
+
         home.wait_until_healed().unwrap();
         let after = container(radiator);
         assert!(before.iter().any(|pid| after.contains(pid)), "it was {before:?}, and is {after:?}");
@@ -92,7 +96,7 @@ fn any_other_process_of_the_active_killed_loses_nothing() {
         for part in ["guard", "ingress", "volume-process", "container"] {
             let active = home.active().unwrap();
             home.run_commands_away_from(&[&active]).unwrap();
-            let told = home.audit_during(|home| {
+            let result = home.audit_during(|home| {
                 let radiator = home.radiator(&active)?;
                 match part {
                     "volume-process" => kill(&radiator.pids_of(part)),
@@ -100,7 +104,7 @@ fn any_other_process_of_the_active_killed_loses_nothing() {
                     unit => kill_unit(radiator, unit),
                 }
             });
-            let delivered: DeliveryReport = told.unwrap_or_else(|error| panic!("{part} killed: {error:#}"));
+            let delivered: DeliveryReport = result.unwrap_or_else(|error| panic!("{part} killed: {error:#}"));
             println!("{part} killed on {active}: longest gap {} ms", delivered.longest_gap_ms);
         }
     });
@@ -115,6 +119,7 @@ fn an_ingress_that_hangs_is_replaced_and_the_others_are_not() {
             RADIATORS.map(|name| home.radiator(name).unwrap().unit("ingress", |unit| unit.starts()).unwrap())
         };
         let before = starts(home);
+
         let hang = |home: &RecordHome| {
             let began = Instant::now();
             ensure!(home.radiator(holder)?.unit("ingress", |u| u.signal(Signal::STOP))?, "no ingress ran");
@@ -125,6 +130,7 @@ fn an_ingress_that_hangs_is_replaced_and_the_others_are_not() {
             Ok(())
         };
         home.audit_during(hang).unwrap();
+
         for ((name, before), after) in RADIATORS.into_iter().zip(before).zip(starts(home)) {
             assert_eq!(after - before, u64::from(name == holder), "{name}");
         }
@@ -136,6 +142,7 @@ fn all_processes_of_the_active_killed_at_once_lose_nothing() {
     let mut home = RecordHome::form("kill-all").unwrap();
     let active = home.active().unwrap();
     home.run_commands_away_from(&[&active]).unwrap();
+
     let all = |home: &RecordHome| {
         let radiator = home.radiator(&active)?;
         let mut pids = container(radiator);
@@ -145,6 +152,7 @@ fn all_processes_of_the_active_killed_at_once_lose_nothing() {
         kill(&pids)
     };
     home.audit_during(all).unwrap();
+
     let pids: Vec<u32> = home.home.lab.radiators().iter().flat_map(|r| r.pids_where(|_| true)).collect();
     let loops = Loop::of(&pids).unwrap();
     assert_eq!(loops.len(), 1, "one is active: {loops:?}");
@@ -158,6 +166,7 @@ fn leader_and_standbys_killed_stall_the_service_at_most() {
         let leader = home.leader().unwrap();
         home.run_commands_away_from(&[&leader]).unwrap();
         home.audit_during(|home| kill_unit(home.radiator(&leader)?, "run")).unwrap();
+
         let first = home.active().unwrap();
         for standby in RADIATORS.iter().filter(|r| **r != first) {
             home.run_commands_away_from(&[standby]).unwrap();
@@ -169,6 +178,7 @@ fn leader_and_standbys_killed_stall_the_service_at_most() {
                 std::thread::sleep(std::time::Duration::from_secs(2));
                 Ok(radiator.power_on()?)
             };
+
             let delivered = home.audit_during(everything).unwrap();
             println!("standby {standby} unplugged: longest stall {} ms", delivered.longest_gap_ms);
             // If the killed member led, the election on a slow test machine may take longer than a lease.
@@ -186,19 +196,22 @@ fn a_lease_lost_between_start_and_registration_freezes_the_container() {
     RecordHome::test(|home| {
         let active = home.active().unwrap();
         home.run_commands_away_from(&[&active]).unwrap();
-        let limit = Duration::from_secs(30);
+        let timeout = Duration::from_secs(30);
+
         let fault = |home: &RecordHome| {
             let radiator = home.radiator(&active)?;
             let proxy = EngineProxy::start(radiator)?;
             kill(&container(radiator))?;
             let started =
                 || Ok((proxy.start_requests() > 0 && !container(radiator).is_empty()).then_some(()));
-            until(limit, "the container to be started again", started)?;
+            until(timeout, "the container to be started again", started)?;
+
             let known = std::fs::read_to_string(radiator.paths()?.run.join(REGISTRY_FILE))?;
             ensure!(
                 known.contains("\"container\"") && !known.contains("\"cgroup\""),
                 "not registered: {known}"
             );
+
             ensure!(radiator.unit("run", |u| u.signal(Signal::STOP))?, "the daemon did not run");
             home.home.lab.cut_all(&active)?;
             let cut = Instant::now();
@@ -209,11 +222,13 @@ fn a_lease_lost_between_start_and_registration_freezes_the_container() {
                 cut.elapsed().as_millis(),
                 proxy.start_requests()
             );
+
             ensure!(radiator.unit("run", |u| u.signal(Signal::CONT))?, "the daemon is gone");
             drop(proxy);
             home.home.lab.heal()?;
             frozen.context("its lease has run out")
         };
+
         home.audit_during(fault).unwrap();
     });
 }

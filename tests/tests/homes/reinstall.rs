@@ -19,14 +19,14 @@ fn the_only_radiator_serves_again_after_a_purge() -> Result<()> {
     home.create_and_apply("maison", "salon", HOME, "record")?;
     let salon = home.lab.radiator("salon")?;
     let to = (salon.address(), 7000).into();
-    let answers = || {
+    let wait_for_service = || {
         until(Duration::from_secs(60), "the service to answer", || {
             home.lab.as_client(|| record::list(to).ok())
         })
     };
-    answers()?;
+    wait_for_service()?;
 
-    // As the package's scripts do.
+    // Remove the program as the package's scripts do.
     salon.unit("run", |unit| unit.down())??;
     home.run_here(&["system", "stop-services"])?;
     for name in ["ingress", "guard"] {
@@ -40,6 +40,7 @@ fn the_only_radiator_serves_again_after_a_purge() -> Result<()> {
     for name in ["guard", "ingress", "run"] {
         salon.unit(name, |unit| unit.up())?;
     }
+
     let is_down = || {
         Ok(home
             .run_here(&["status", "--wide"])
@@ -47,7 +48,8 @@ fn the_only_radiator_serves_again_after_a_purge() -> Result<()> {
             .then_some(()))
     };
     until(Duration::from_secs(60), "`status` to say why the service is down", is_down)?;
+
     salon.unit(ENGINE, |unit| unit.up())?;
-    answers().with_context(|| home.run_here(&["status"]).unwrap_or_default())?;
+    wait_for_service().with_context(|| home.run_here(&["status"]).unwrap_or_default())?;
     Ok(())
 }

@@ -15,9 +15,11 @@ fn two_homes_of_one_name_pair_back_up_and_recover() {
     let chalet = home.lab.radiator("chalet").unwrap().address().to_string();
     both_learn_of_the_clash(&home, &chalet).unwrap();
     pair(&home, &chalet).unwrap();
+
     declare_backups(&home, "every: 1h, retry: 5s").unwrap();
     let sum = in_notes(&home, "salon", "sha256sum /data/it").unwrap();
     let words = back_up_and_burn(&home).unwrap();
+
     recover(&mut home, &words, &chalet).unwrap();
     assert_eq!(in_notes(&home, "neuf", "sha256sum /data/it").unwrap(), sum);
 }
@@ -26,15 +28,15 @@ fn two_homes_of_one_name_pair_back_up_and_recover() {
 fn repeat_until(home: &Home, machine: &str, args: &[&str], text: &str) -> Result<()> {
     until(PATIENCE, &format!("`thermidor {}` to succeed with `{text}`", args.join(" ")), || {
         std::thread::sleep(Duration::from_millis(500));
-        Ok(home.run_on(machine, args).is_ok_and(|said| said.contains(text)).then_some(()))
+        Ok(home.run_on(machine, args).is_ok_and(|output| output.contains(text)).then_some(()))
     })?;
     Ok(())
 }
 
 fn both_learn_of_the_clash(home: &Home, chalet: &str) -> Result<()> {
-    let said =
+    let output =
         home.expect_refusal_on("salon", &["friend", "accept", &home.friends_code("chalet")?, chalet])?;
-    ensure!(said.contains("both homes are called `maison`") && said.contains("--as NAME"), "{said}");
+    ensure!(output.contains("both homes are called `maison`") && output.contains("--as NAME"), "{output}");
     repeat_until(home, "chalet", &["events"], "--as NAME")
 }
 
@@ -60,14 +62,16 @@ fn recover(home: &mut Home, words: &str, chalet: &str) -> Result<()> {
     std::fs::write(&paper, words)?;
     let paper = paper.display().to_string();
     let listen = home.listener("neuf")?;
+
     let mut args =
         vec!["recover", "--yes", "--kit", paper.as_str(), "--friend", chalet, "--radiator", "salon"];
     args.extend(["--listen", listen.as_str(), "--others-are-unplugged"]);
-    let said = home.run_on("neuf", &args)?;
+    let output = home.run_on("neuf", &args)?;
     ensure!(
-        said.contains("maison is recovered from alpes") && said.contains("friend confirm bobs"),
-        "{said}"
+        output.contains("maison is recovered from alpes") && output.contains("friend confirm bobs"),
+        "{output}"
     );
+
     home.start_units("neuf", true)?;
     home.switch_to("neuf");
     home.wait(180, "the notes with their data", |s| s.runs_on("notes") == Some("salon")).map(drop)

@@ -7,7 +7,7 @@ use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
 use thermidor_tests::homes::recovery::{form, in_notes, wait_for_backup};
 
-const WITHOUT: &str = "home: maison\nradiators: { salon: { heats: room, power: 250 } }\n";
+const WITHOUT_NOTES: &str = "home: maison\nradiators: { salon: { heats: room, power: 250 } }\n";
 
 /// Damages the notes and restores them; then they must equal the backup.
 fn spoil_and_restore(home: &Home, sum: &str) -> Result<()> {
@@ -29,7 +29,7 @@ fn a_second_restore_brings_the_files_as_the_first_one_did() {
     spoil_and_restore(&home, &sum).expect("the first restore");
 
     let yaml = std::fs::read_to_string(home.lab.radiator("salon").unwrap().dir().join("home.yaml")).unwrap();
-    home.apply(WITHOUT).unwrap();
+    home.apply(WITHOUT_NOTES).unwrap();
     home.wait(60, "the notes to be gone", |s| s.service("notes").is_none()).unwrap();
     home.apply(&yaml).unwrap();
     home.wait(120, "the notes to run", |s| s.runs_on("notes").is_some()).unwrap();
@@ -41,6 +41,7 @@ fn a_second_restore_brings_the_files_as_the_first_one_did() {
     let both =
         salon.run("cat", &[&format!("{aside}/it"), &format!("{aside}/.thermidor-earlier/it")]).unwrap();
     assert_eq!(both.trim(), "spoilt\nspoilt");
+
     home.run_on("salon", &["restore", "notes", "--yes", "--keep"]).unwrap();
     assert_eq!(salon.run("ls", &["-A", &aside]).unwrap().trim(), "it", "the earlier set stays");
 }

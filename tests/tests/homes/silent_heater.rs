@@ -11,7 +11,7 @@ use thermidor_lab::home::Home;
 use thermidor_lab::{CLIENT, switch};
 use thermidor_tests::lab;
 
-const PATIENCE_S: u64 = 120;
+const TIMEOUT_S: u64 = 120;
 
 #[derive(Default)]
 struct Household {
@@ -25,13 +25,13 @@ struct Household {
 type SharedHousehold = Arc<Mutex<Household>>;
 
 /// Serves one connection after the other.
-fn serve(home: &Home, answer: impl Fn(&TcpStream) -> io::Result<()> + Send + 'static) -> SocketAddr {
+fn serve(home: &Home, handle: impl Fn(&TcpStream) -> io::Result<()> + Send + 'static) -> SocketAddr {
     let listener = home.lab.as_client(|| TcpListener::bind((switch::address(CLIENT), 0))).unwrap().unwrap();
     let address = listener.local_addr().unwrap();
     std::thread::spawn(move || {
         for stream in listener.incoming().map_while(Result::ok) {
             let served =
-                stream.set_read_timeout(Some(Duration::from_secs(10))).and_then(|()| answer(&stream));
+                stream.set_read_timeout(Some(Duration::from_secs(10))).and_then(|()| handle(&stream));
             if let Err(e) = served {
                 eprintln!("a client of {address} has gone: {e}");
             }
@@ -40,7 +40,7 @@ fn serve(home: &Home, answer: impl Fn(&TcpStream) -> io::Result<()> + Send + 'st
     address
 }
 
-/// It wants a token, and its timer does not work.
+/// Starts a plug that requires a token, and whose timer does not work.
 fn plug(home: &Home, household: SharedHousehold) -> SocketAddr {
     let bureau = home.lab.radiator("bureau").unwrap().address();
     serve(home, move |mut stream| {
@@ -52,6 +52,7 @@ fn plug(home: &Home, household: SharedHousehold) -> SocketAddr {
             now.plug_is_on = head[0].starts_with("GET /on ");
             now.offs_by_bureau += usize::from(!now.plug_is_on && stream.peer_addr()?.ip() == bureau);
         }
+
         let status = if obeys { "200 OK" } else { "503 Service Unavailable" };
         write!(stream, "HTTP/1.1 {status}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n")
     })
@@ -62,7 +63,7 @@ fn mail_server(home: &Home, household: SharedHousehold) -> SocketAddr {
         let mut lines = BufReader::new(stream).lines().map_while(Result::ok);
         stream.write_all(b"220 outside\r\n")?;
         while let Some(line) = lines.next() {
-            let answer = match line.split(' ').next() {
+            let response = match line.split(' ').next() {
                 Some("EHLO") => "250-outside\r\n250 AUTH PLAIN",
                 Some("AUTH") => "235 welcome",
                 Some("DATA") => {
@@ -75,32 +76,33 @@ fn mail_server(home: &Home, household: SharedHousehold) -> SocketAddr {
                 Some("QUIT") => return stream.write_all(b"221 bye\r\n"),
                 _ => "250 ok",
             };
-            write!(stream, "{answer}\r\n")?;
+            write!(stream, "{response}\r\n")?;
         }
         Ok(())
     })
 }
 
-fn soon(what: &str, is_so: impl Fn() -> bool) {
-    let looked = || {
+fn wait_until(what: &str, is_so: impl Fn() -> bool) {
+    let poll = || {
         std::thread::sleep(Duration::from_millis(200));
         Ok(is_so().then_some(()))
     };
-    until(Duration::from_secs(PATIENCE_S), what, looked).unwrap();
+    until(Duration::from_secs(TIMEOUT_S), what, poll).unwrap();
 }
 
 /// A witness can't open the password of the mail server.
 fn let_the_witness_lead(home: &Home) {
     for _ in 0..30 {
-        let status = home.wait(PATIENCE_S, "a leader", |s| s.leader.is_some()).unwrap();
+        let status = home.wait(TIMEOUT_S, "a leader", |s| s.leader.is_some()).unwrap();
         let Some(leader) = status.leader.filter(|leader| leader != "router") else { return };
+
         let daemon = home.lab.radiator(&leader).unwrap();
         daemon.unit("run", |unit| unit.down9()).unwrap();
-        soon("another leader", || {
+        wait_until("another leader", || {
             home.status_on("router").unwrap().and_then(|s| s.leader).is_some_and(|now| now != leader)
         });
         daemon.unit("run", |unit| unit.up()).unwrap();
-        home.wait(PATIENCE_S, "all to be on", |s| {
+        home.wait(TIMEOUT_S, "all to be on", |s| {
             s.quorum && s.radiators.iter().all(|m| m.state == RadiatorState::On)
         })
         .unwrap();
@@ -115,7 +117,7 @@ fn another_radiator_switches_it_off_and_tells_the_household_also_without_a_major
     home.lab.add_witness("router").unwrap();
     home.join("router", &["--witness"]).unwrap();
     home.start_units("router", false).unwrap();
-    home.wait(PATIENCE_S, "three voters", |s| s.voters() == 3).unwrap();
+    home.wait(TIMEOUT_S, "three voters", |s| s.voters() == 3).unwrap();
     let_the_witness_lead(&home);
 
     let household = SharedHousehold::default();
@@ -132,33 +134,38 @@ fn another_radiator_switches_it_off_and_tells_the_household_also_without_a_major
         smtp.port()
     ))
     .unwrap();
-    let is_mailed = |words: &str| household.lock().mails.iter().any(|mail| mail.contains(words));
-    let is_shown = |words: &str| {
-        home.wait(PATIENCE_S, words, |s| s.warnings.iter().any(|warning| warning.contains(words))).unwrap();
+
+    let is_mailed = |text: &str| household.lock().mails.iter().any(|mail| mail.contains(text));
+    let is_shown = |text: &str| {
+        home.wait(TIMEOUT_S, text, |s| s.warnings.iter().any(|warning| warning.contains(text))).unwrap();
     };
-    soon("the heater to be on", || household.lock().plug_is_on);
+
+    wait_until("the heater to be on", || household.lock().plug_is_on);
 
     // salon is alive, and still reaches its plug.
     household.lock().offs_by_bureau = 0;
     home.lab.cut("salon", "bureau").unwrap();
     home.lab.cut("salon", "router").unwrap();
-    soon("bureau to switch the heater off", || household.lock().offs_by_bureau > 0);
+    wait_until("bureau to switch the heater off", || household.lock().offs_by_bureau > 0);
     is_shown("has sent `off` to its heater");
     let offs = household.lock().offs_by_bureau;
-    soon("salon to switch it on again", || household.lock().plug_is_on);
-    soon("a mail", || is_mailed("salon is silent, so its room has no frost protection"));
+    wait_until("salon to switch it on again", || household.lock().plug_is_on);
+    wait_until("a mail", || is_mailed("salon is silent, so its room has no frost protection"));
     assert_eq!(household.lock().offs_by_bureau, offs, "an `off` that has succeeded was repeated");
-    home.lab.heal().unwrap();
-    soon("a mail about the end", || is_mailed("salon does not answer (ended)"));
 
+    home.lab.heal().unwrap();
+    wait_until("a mail about the end", || is_mailed("salon does not answer (ended)"));
+
+    // The majority is lost, and the plug refuses commands at first.
     household.lock().plug_fails = true;
     for name in ["router", "salon"] {
         home.lab.radiator(name).unwrap().power_off().unwrap();
     }
-    soon("a mail without a majority", || is_mailed("Its heater may still be on"));
+    wait_until("a mail without a majority", || is_mailed("Its heater may still be on"));
     is_shown("Its heater may still be on");
     assert!(household.lock().plug_is_on);
+
     household.lock().plug_fails = false;
-    soon("the heater to be off", || !household.lock().plug_is_on);
+    wait_until("the heater to be off", || !household.lock().plug_is_on);
     is_shown("has sent `off` to its heater");
 }

@@ -13,7 +13,7 @@ use thermidor_tests::homes::apps::{
 };
 use thermidor_tests::homes::friends::files;
 
-/// Every password here begins so.
+/// Every password in this test begins with this text.
 const PASSWORD: &str = "hunter2";
 const WITNESS: &str = "grenier";
 const HOME: &str = "home: maison
@@ -54,15 +54,18 @@ fn variables_stay_sealed_and_source_files_outlive_their_radiator() -> Result<()>
     let lab = Lab::new(&format!("sources-{}", std::process::id()), &["salon", "bureau"], options)?;
     let mut home = Home::new(lab, "salon");
     home.form()?;
+
     home.lab.add_witness(WITNESS)?;
     home.join(WITNESS, &["--witness"])?;
     home.start_units(WITNESS, false)?;
     home.wait(APP_PATIENCE_S, "three voters", |status| status.voters() == 3)?;
+
     for (path, text) in [("wiki/compose.yaml", WIKI), ("wiki/.env", ENV), ("wiki/site.conf", "listen 80;\n")]
     {
         write_project_file(&home, path, text)?;
     }
     home.apply(HOME)?;
+
     the_app_has_its_passwords(&home).context("the first start")?;
     a_missing_env_file_changes_nothing(&home).context("without .env")?;
     the_engines_words_are_masked(&home).context("a broken app")?;
@@ -81,8 +84,11 @@ fn the_app_has_its_passwords(home: &Home) -> Result<()> {
 fn a_missing_env_file_changes_nothing(home: &Home) -> Result<()> {
     fs::remove_file(in_projects(home, "wiki/.env")?)?;
     let file = home.lab.radiator("salon")?.dir().join("home.yaml");
-    let said = home.expect_refusal_on("salon", &["apply", &file.to_string_lossy(), "--yes"])?;
-    ensure!(said.contains("DB_PASSWORD of wiki had a value") && said.contains("home-yaml --to"), "{said}");
+    let printed = home.expect_refusal_on("salon", &["apply", &file.to_string_lossy(), "--yes"])?;
+    ensure!(
+        printed.contains("DB_PASSWORD of wiki had a value") && printed.contains("home-yaml --to"),
+        "{printed}"
+    );
     write_project_file(home, "wiki/.env", ENV)
 }
 
@@ -90,13 +96,15 @@ fn the_engines_words_are_masked(home: &Home) -> Result<()> {
     write_project_file(home, "broken/compose.yaml", BROKEN)?;
     write_project_file(home, "broken/.env", "NASPW=hunter2-nas\n")?;
     home.apply(&format!("{HOME}  broken: {{ compose: ./apps/broken, size: 64m }}\n"))?;
+
     let commands = [&["status"][..], &["status", "-o", "json"], &["explain", "broken"], &["events"]];
     let shown = |command: &[&str]| -> Result<String> {
-        let said = home.lab.radiator("salon")?.thermidor(command, APP_PATIENCE_S)?;
-        let text = String::from_utf8([said.stdout, said.stderr].concat())?;
+        let printed = home.lab.radiator("salon")?.thermidor(command, APP_PATIENCE_S)?;
+        let text = String::from_utf8([printed.stdout, printed.stderr].concat())?;
         assert!(!text.contains(PASSWORD), "{command:?}: {text}");
         Ok(text)
     };
+
     eventually("both troubles in the status, and one among the events", || {
         let [_, status, _, events] = commands.map(shown);
         let status = status?;
@@ -113,6 +121,7 @@ fn the_witness_has_no_password(home: &Home) -> Result<()> {
         let events = home.run_on(WITNESS, &["events"])?;
         events.contains("version 3 of home.yaml was applied").then_some(()).context("it is not there")
     })?;
+
     let mut has_declaration = false;
     for (path, _) in files(&home.lab.radiator(WITNESS)?.dir().join("data/raft"))? {
         let text = String::from_utf8_lossy(&fs::read(&path)?).into_owned();
@@ -120,8 +129,10 @@ fn the_witness_has_no_password(home: &Home) -> Result<()> {
         has_declaration |= text.contains("debian:trixie-slim");
     }
     ensure!(has_declaration, "the log was not found, or is not plain text");
+
     let printed = home.run_on(WITNESS, &["home-yaml"])?;
     ensure!(printed.contains("compose: ./apps/wiki") && !printed.contains(PASSWORD), "{printed}");
+
     let copy = home.lab.radiator(WITNESS)?.dir().to_owned();
     let salon = home.lab.radiator("salon")?.dir();
     output(Command::new("cp").arg("-a").args([salon.join("home.yaml"), salon.join("apps")]).arg(&copy))?;
@@ -140,6 +151,7 @@ fn the_files_outlive_a_theft(home: &mut Home) -> Result<()> {
     };
     home.wait(APP_PATIENCE_S, "wiki alone, on both radiators", is_on_both)?;
     home.run_here(&["volume", "rm", "broken", "--yes"])?;
+
     fs::remove_dir_all(in_projects(home, "")?)?;
     home.lab.radiator("salon")?.power_off()?;
     home.switch_to("bureau");
@@ -149,13 +161,15 @@ fn the_files_outlive_a_theft(home: &mut Home) -> Result<()> {
     };
     home.wait(APP_PATIENCE_S, "wiki on bureau", has_taken_over)?;
     the_app_has_its_passwords(home)?;
+
     let started = ["inspect", "--format", "{{.State.StartedAt}}", &container_of("wiki", "web")];
     let bureau = radiator_of(home, "wiki")?;
     let started_at = bureau.run("docker", &started)?;
 
     let done = bureau.thermidor(&["leave", "salon", "--stolen"], APP_PATIENCE_S)?;
-    let said = String::from_utf8_lossy(&done.stderr);
-    ensure!(done.status.success() && said.contains("has the variables of wiki."), "{said}");
+    let printed = String::from_utf8_lossy(&done.stderr);
+    ensure!(done.status.success() && printed.contains("has the variables of wiki."), "{printed}");
+
     let folder = bureau.dir().join("again");
     let file = home.run_here(&["home-yaml", "--to", &folder.to_string_lossy()])?;
     ensure!(fs::read_to_string(folder.join("apps/wiki/.env"))? == ENV);

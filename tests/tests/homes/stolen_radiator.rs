@@ -21,6 +21,7 @@ fn a_stolen_radiator_is_out_and_what_is_on_its_disk_opens_nothing() {
     home.home.run_here(&["kit", "print"]).unwrap();
     let stolen = home.active().unwrap();
     home.run_commands_away_from(&[&stolen]).unwrap();
+
     let rest: Vec<&str> = RADIATORS.into_iter().filter(|name| *name != stolen).collect();
     let volume = state(&home, rest[0]).unwrap().volumes.values().next().unwrap().port;
     let thief = copied(&home, &stolen).unwrap();
@@ -35,6 +36,7 @@ fn a_stolen_radiator_is_out_and_what_is_on_its_disk_opens_nothing() {
     let elsewhere =
         |s: &thermidor_lab::home::Status| s.runs_on(SERVICE).is_some_and(|active| active != stolen);
     home.home.wait(60, "the service to fail over", elsewhere).unwrap();
+
     let processes = |home: &RecordHome| -> Vec<Vec<u32>> {
         let of = |name: &&str| {
             let radiator = home.radiator(name).unwrap();
@@ -43,19 +45,23 @@ fn a_stolen_radiator_is_out_and_what_is_on_its_disk_opens_nothing() {
         rest.iter().map(of).collect()
     };
     let before = (processes(&home), state(&home, rest[0]).unwrap());
+
     let here = home.radiator(home.home.current_radiator()).unwrap();
     let done = here.thermidor(&["leave", &stolen, "--stolen"], 60).unwrap();
     let secrets = String::from_utf8_lossy(&done.stdout);
-    let said = String::from_utf8_lossy(&done.stderr);
-    assert!(done.status.success() && said.contains("sealed under the new home key"), "{said}");
+    let stderr = String::from_utf8_lossy(&done.stderr);
+    assert!(done.status.success() && stderr.contains("sealed under the new home key"), "{stderr}");
     assert!(secrets.contains("notes/token"), "{secrets}");
-    assert!(said.contains("Run `thermidor kit replace`"), "{said}");
+    assert!(stderr.contains("Run `thermidor kit replace`"), "{stderr}");
+
     std::thread::sleep(Duration::from_secs(2));
     let after = (processes(&home), state(&home, rest[0]).unwrap());
     assert_eq!(before.0, after.0, "no process ended");
     let epochs = |s: &State| s.services.values().map(|service| service.epoch).collect::<Vec<_>>();
     assert_eq!(epochs(&before.1), epochs(&after.1), "there is no failover");
     assert_ne!(before.1.authority_pem, after.1.authority_pem);
+
+    // The thief's keys open no port, while those of the members still do.
     for (name, other) in [(rest[0], rest[1]), (rest[1], rest[0])] {
         let taken = taken_at(&home, thief.path(), name, &ports, TAKEN_AFTER).unwrap();
         assert!(!taken.contains(&true), "the thief is let in by {name}: {taken:?}");
@@ -70,8 +76,9 @@ fn a_stolen_radiator_is_out_and_what_is_on_its_disk_opens_nothing() {
     let calm = state(&home, rest[0]).unwrap();
     assert_eq!(epochs(&after.1), epochs(&calm), "the thief moves nothing");
     assert!(calm.members.values().all(|m| m.name.as_str() != stolen));
+
     let delivered: DeliveryReport = writer.stop().unwrap();
-    enough(&delivered).unwrap();
+    ensure_enough_delivered(&delivered).unwrap();
     home.add_acknowledged(&delivered);
     home.audit().unwrap();
 
@@ -81,7 +88,7 @@ fn a_stolen_radiator_is_out_and_what_is_on_its_disk_opens_nothing() {
     home.home.wait(60, "a service that needs the secret", |s| s.runs_on("notes").is_some()).unwrap();
 }
 
-fn enough(delivered: &DeliveryReport) -> Result<()> {
+fn ensure_enough_delivered(delivered: &DeliveryReport) -> Result<()> {
     ensure!(delivered.acknowledged.len() > 50, "hardly anything was acknowledged: {delivered:?}");
     ensure!(delivered.refused.is_empty(), "refused: {:?}", delivered.refused);
     Ok(())

@@ -21,9 +21,9 @@ use thermidor_tests::{options, program};
 
 const SALON: &str = "salon";
 const CHALET: &str = "chalet";
-const PATIENCE: Duration = Duration::from_secs(120);
-/// How long one command may take, s.
-const ORDER_S: u64 = 240;
+const TIMEOUT: Duration = Duration::from_secs(120);
+/// How long one command may take.
+const COMMAND_TIMEOUT_S: u64 = 240;
 const ACCOUNTS: [(&str, &str); 2] = [("marie", "lavande-et-thym-7"), ("paul", "romarin-et-sauge-8")];
 
 fn run(home: &Home, script: &str) -> Result<String> {
@@ -48,50 +48,53 @@ fn instance(home: &Home, service: &str) -> Result<String> {
 }
 
 /// What is left of a test restore: containers, and the contents of its folder.
-fn left(home: &Home) -> Result<(Vec<String>, String)> {
+fn leftovers(home: &Home) -> Result<(Vec<String>, String)> {
     let folder = run(home, "ls -A \"$THERMIDOR_DATA/backup/drill\" 2>/dev/null || :")?;
     Ok((containers(home, "thermidor.trial")?, folder))
 }
 
 fn nothing_is_left(home: &Home) -> Result<()> {
-    let left = left(home)?;
-    ensure!(left.0.is_empty() && left.1.is_empty(), "a restore that was tried has left {left:?}");
+    let leftovers = leftovers(home)?;
+    ensure!(
+        leftovers.0.is_empty() && leftovers.1.is_empty(),
+        "a restore that was tried has left {leftovers:?}"
+    );
     Ok(())
 }
 
-fn text(said: &Output) -> String {
-    format!("{}{}", String::from_utf8_lossy(&said.stdout), String::from_utf8_lossy(&said.stderr))
+fn text(output: &Output) -> String {
+    format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }
 
 /// Runs a backup command; returns whether it succeeded, and its output.
-fn order(home: &Home, args: &[&str]) -> Result<(bool, String)> {
-    let said = home.lab.radiator(SALON)?.thermidor(args, ORDER_S)?;
-    println!("  {SALON}# thermidor {}\n{}", args.join(" "), text(&said));
-    Ok((said.status.success(), text(&said)))
+fn run_command(home: &Home, args: &[&str]) -> Result<(bool, String)> {
+    let output = home.lab.radiator(SALON)?.thermidor(args, COMMAND_TIMEOUT_S)?;
+    println!("  {SALON}# thermidor {}\n{}", args.join(" "), text(&output));
+    Ok((output.status.success(), text(&output)))
 }
 
 fn back_up(home: &Home, service: &str) -> Result<()> {
-    let (done, said) = order(home, &["backup", "run", service, "--to", "alpes"])?;
-    ensure!(done, "{said}");
+    let (done, output) = run_command(home, &["backup", "run", service, "--to", "alpes"])?;
+    ensure!(done, "{output}");
     Ok(())
 }
 
 fn run_test_restore(home: &Home, service: &str) -> Result<(bool, String)> {
-    order(home, &["backup", "check", service, "--from", "alpes", "--drill"])
+    run_command(home, &["backup", "check", service, "--from", "alpes", "--drill"])
 }
 
 /// The entry of a service in `backup ls`.
 fn listed(home: &Home, service: &str) -> Result<Value> {
-    let said = home.lab.radiator(SALON)?.thermidor(&["backup", "ls", "-o", "json"], 60)?;
-    let list: Value = serde_json::from_slice(&said.stdout).with_context(|| text(&said))?;
+    let output = home.lab.radiator(SALON)?.thermidor(&["backup", "ls", "-o", "json"], 60)?;
+    let list: Value = serde_json::from_slice(&output.stdout).with_context(|| text(&output))?;
     let lines = list["items"].as_array().cloned().unwrap_or_default();
     lines.into_iter().find(|line| line["subject"] == service).context("a line of `backup ls`")
 }
 
 /// The texts of all events, the oldest first.
 fn events(home: &Home) -> Result<Vec<String>> {
-    let said = home.lab.radiator(SALON)?.thermidor(&["events", "-o", "json"], 60)?;
-    let all = String::from_utf8(said.stdout)?;
+    let output = home.lab.radiator(SALON)?.thermidor(&["events", "-o", "json"], 60)?;
+    let all = String::from_utf8(output.stdout)?;
     let of = |line: &str| -> Result<String> {
         let event: Value = serde_json::from_str(line)?;
         Ok(event["text"].as_str().unwrap_or_default().to_owned())
@@ -99,9 +102,9 @@ fn events(home: &Home) -> Result<Vec<String>> {
     all.lines().map(of).collect()
 }
 
-fn warns(home: &Home, words: &str) -> Result<bool> {
+fn warns(home: &Home, expected: &str) -> Result<bool> {
     let status = home.status()?.context("a status")?;
-    Ok(status.warnings.iter().any(|warning| warning.contains(words)))
+    Ok(status.warnings.iter().any(|warning| warning.contains(expected)))
 }
 
 #[test]
@@ -111,6 +114,7 @@ fn a_restore_is_tried_with_the_service_on_it_and_leaves_nothing_whatever_happens
     lab.engines_ready().unwrap();
     let mut home = Home::new(lab, SALON);
     form(&mut home).unwrap();
+
     let messages = deliver(&home).unwrap();
     goes_well(&home, messages).unwrap();
     cannot_start(&home).unwrap();
@@ -134,12 +138,13 @@ fn form(home: &mut Home) -> Result<()> {
          settings: {{ addresses: [\"{chalet}\"], lend: 128m }}\n    volumes: [ \"vault:/srv/vault\" ]\n\
          volumes: {{ vault: {{ size: 256m }} }}\n"
     );
+
     home.create_and_apply("maison", SALON, &without_backups(maison), "mail")?;
     home.wait(60, "the notes to run", |s| s.runs_on("notes").is_some())?;
     home.create_and_apply("alpes", CHALET, &alpes, "vault")?;
     home.befriend(CHALET, SALON, "maison")?;
     home.switch_to(SALON);
-    home.wait_for_only_friend(PATIENCE.as_secs(), SALON)?;
+    home.wait_for_only_friend(TIMEOUT.as_secs(), SALON)?;
     home.apply(maison)
 }
 
@@ -149,6 +154,7 @@ fn deliver(home: &Home) -> Result<u64> {
     for (account, password) in ACCOUNTS {
         run(home, &format!("echo '{password}' | '{thermidor}' mail account add {account}"))?;
     }
+
     let salon = home.lab.radiator(SALON)?.address();
     let at_port = |port: u16| SocketAddr::from((salon, port));
     let send = |prefix: &str, count: u64, to: &[&str]| -> Result<DeliveryReport, _> {
@@ -159,6 +165,7 @@ fn deliver(home: &Home) -> Result<u64> {
         args.extend(addresses.iter().flat_map(|address| ["--rcpt", address]));
         ClientProcess::start(&home.lab, &args, &[])?.report()
     };
+
     // Postfix knows new accounts only after a second or two, and refuses their mail until then.
     let mut tries = 0;
     until(Duration::from_secs(60), "the accounts to be known to Postfix", || {
@@ -167,27 +174,36 @@ fn deliver(home: &Home) -> Result<u64> {
         let first = send(&format!("first-{tries}"), 1, &["marie", "paul"])?;
         Ok((first.acknowledged.len() == 1).then_some(()))
     })?;
+
     // Dovecot creates a mailbox with its first message.
     until(Duration::from_secs(60), "the first message to be delivered", || {
         Ok(in_mail(home, "find /srv/mail/boxes/marie -path '*/new/*' | grep .").ok())
     })?;
+
     let more = send("more", 20, &["marie"])?;
     ensure!(more.acknowledged.len() == 20, "{more:?}");
 
     let (account, password) = ACCOUNTS[0];
     let kept = home.lab.as_client(|| -> Result<(), String> {
-        let told = |e| format!("{e:?}");
+        let describe = |e| format!("{e:?}");
         let user = format!("{account}@maison.example");
-        let mut imap = Imap::open(at_port(993), &user, password).map_err(told)?;
-        imap.ask("CREATE \"Vieux papiers\"").map_err(told)?;
+        let mut imap = Imap::open(at_port(993), &user, password).map_err(describe)?;
+        imap.ask("CREATE \"Vieux papiers\"").map_err(describe)?;
         for n in 0..3 {
-            imap.append("\"Vieux papiers\"", &BTreeSet::new(), &format!("kept-{n}")).map_err(told)?;
+            imap.append("\"Vieux papiers\"", &BTreeSet::new(), &format!("kept-{n}")).map_err(describe)?;
         }
         Ok(())
     })?;
     kept.map_err(anyhow::Error::msg)?;
-    // Postfix accepts a message before it delivers it.
+
     let expected = 2 + 20 + 3;
+    wait_until_delivered(home, expected)?;
+    Ok(expected)
+}
+
+/// Waits until the mailboxes hold the expected number of messages and the queue is empty, and flushes the volume.
+fn wait_until_delivered(home: &Home, expected: u64) -> Result<()> {
+    // Postfix accepts a message before it delivers it.
     let count =
         "cd /srv/mail/boxes; find marie paul \\( -path '*/cur/*' -o -path '*/new/*' \\) -type f | wc -l";
     until(Duration::from_secs(60), "every message to lie in its mailbox", || {
@@ -195,6 +211,7 @@ fn deliver(home: &Home) -> Result<u64> {
         Ok(in_mail(home, count).is_ok_and(|n| n == expected.to_string()).then_some(()))
     })
     .with_context(|| format!("there are {:?}", in_mail(home, count)))?;
+
     // A delivered message may still be in the queue; a restore would then deliver it again.
     let queued =
         "find /srv/mail/queue/incoming /srv/mail/queue/active /srv/mail/queue/deferred -type f | wc -l";
@@ -203,7 +220,7 @@ fn deliver(home: &Home) -> Result<u64> {
         Ok(in_mail(home, queued).is_ok_and(|n| n == "0").then_some(()))
     })?;
     in_mail(home, "sync -f /srv/mail")?;
-    Ok(expected)
+    Ok(())
 }
 
 /// IMAP shows all messages in the restored mail, while mail itself keeps running.
@@ -211,10 +228,11 @@ fn goes_well(home: &Home, messages: u64) -> Result<()> {
     let mail = instance(home, "mail")?;
     let before = epoch(home)?;
     back_up(home, "mail")?;
-    let (done, said) = run_test_restore(home, "mail")?;
-    ensure!(done, "{said}");
-    let words = format!("{messages} messages by IMAP, the service started in ");
-    ensure!(said.contains(&words), "{said}");
+
+    let (done, output) = run_test_restore(home, "mail")?;
+    ensure!(done, "{output}");
+    let expected = format!("{messages} messages by IMAP, the service started in ");
+    ensure!(output.contains(&expected), "{output}");
     nothing_is_left(home)?;
     ensure!(instance(home, "mail")? == mail && epoch(home)? == before, "mail itself was touched");
 
@@ -223,10 +241,11 @@ fn goes_well(home: &Home, messages: u64) -> Result<()> {
     ensure!(tried["by_imap"] == messages && tried["message_files"] == messages, "{line}");
     ensure!(tried["failure"].is_null() && line["drilled_ms"].is_u64() && line["state"] == "proved", "{line}");
     ensure!(tried["started_ms"].as_u64().is_some_and(|ms| ms < 120_000), "{line}");
-    ensure!(tried["text"].as_str().is_some_and(|text| text.contains(&words)), "{line}");
-    let told = events(home)?;
+    ensure!(tried["text"].as_str().is_some_and(|text| text.contains(&expected)), "{line}");
+
+    let event_texts = events(home)?;
     let is_it = |text: &&String| text.starts_with("test restore of mail from alpes passed: ");
-    ensure!(told.iter().find(is_it).is_some_and(|text| text.contains(&words)), "{told:?}");
+    ensure!(event_texts.iter().find(is_it).is_some_and(|text| text.contains(&expected)), "{event_texts:?}");
     let status = home.run_here(&["status", "--wide"])?;
     ensure!(status.contains("a restore from alpes was last tried less than a minute ago"), "{status}");
     Ok(())
@@ -243,20 +262,23 @@ fn cannot_start(home: &Home) -> Result<()> {
     let backed_up = back_up(home, "mail");
     in_mail(home, "cd /srv/mail; rm queue; mv queue.away queue; sync -f /srv/mail")?;
     backed_up?;
-    let (done, said) = test_restore_before_other_tasks(home)?;
-    ensure!(!done && said.contains("the restored mail exited with code 1"), "{said}");
-    ensure!(said.contains("its last output: "), "{said}");
+
+    let (done, output) = test_restore_before_other_tasks(home)?;
+    ensure!(!done && output.contains("the restored mail exited with code 1"), "{output}");
+    ensure!(output.contains("its last output: "), "{output}");
     nothing_is_left(home)?;
     ensure!(instance(home, "mail")? == mail, "mail itself goes on");
+
     let line = listed(home, "mail")?;
-    let why = line["drill"]["failure"].as_str().unwrap_or_default();
-    ensure!(why.contains("exited with code 1") && line["drill"]["failures"] == 1, "{line}");
+    let reason = line["drill"]["failure"].as_str().unwrap_or_default();
+    ensure!(reason.contains("exited with code 1") && line["drill"]["failures"] == 1, "{line}");
     ensure!(line["state"] == "proved", "the backup is as good as it was: {line}");
-    let told = events(home)?;
+
+    let event_texts = events(home)?;
     let failed = "test restore of mail from alpes failed: the restored mail exited";
-    ensure!(told.iter().any(|text| text.starts_with(failed)), "{told:?}");
+    ensure!(event_texts.iter().any(|text| text.starts_with(failed)), "{event_texts:?}");
     ensure!(warns(home, "the last restore tried from alpes failed")?, "{:?}", home.status()?);
-    again_well(home)
+    check_next_restore_passes(home)
 }
 
 /// A backup and a check are requested while the test restore runs. Each command must report its own task.
@@ -264,24 +286,25 @@ fn test_restore_before_other_tasks(home: &Home) -> Result<(bool, String)> {
     let made_before = listed(home, "mail")?["made_ms"].clone();
     std::thread::scope(|scope| {
         let tested = scope.spawn(|| run_test_restore(home, "mail"));
-        until(PATIENCE, "the test restore to begin", || {
-            Ok((tested.is_finished() || left(home).is_ok_and(|(_, folder)| !folder.is_empty())).then_some(()))
+        until(TIMEOUT, "the test restore to begin", || {
+            Ok((tested.is_finished() || leftovers(home).is_ok_and(|(_, folder)| !folder.is_empty()))
+                .then_some(()))
         })?;
-        let checked = scope.spawn(|| order(home, &["backup", "check", "mail"]));
+        let checked = scope.spawn(|| run_command(home, &["backup", "check", "mail"]));
         back_up(home, "mail")?;
         ensure!(listed(home, "mail")?["made_ms"] != made_before, "no backup was made");
-        let (done, said) = checked.join().unwrap()?;
-        ensure!(done, "{said}");
+        let (done, output) = checked.join().unwrap()?;
+        ensure!(done, "{output}");
         tested.join().unwrap()
     })
 }
 
 /// After a complete backup and a successful test restore there is no warning left.
-fn again_well(home: &Home) -> Result<()> {
+fn check_next_restore_passes(home: &Home) -> Result<()> {
     back_up(home, "mail")?;
-    let (done, said) = run_test_restore(home, "mail")?;
-    ensure!(done, "{said}");
-    ensure!(listed(home, "mail")?["drill"]["failure"].is_null(), "{said}");
+    let (done, output) = run_test_restore(home, "mail")?;
+    ensure!(done, "{output}");
+    ensure!(listed(home, "mail")?["drill"]["failure"].is_null(), "{output}");
     ensure!(!warns(home, "the last restore tried")?, "{:?}", home.status()?);
     Ok(())
 }
@@ -293,50 +316,56 @@ fn shows_less(home: &Home) -> Result<()> {
     let backed_up = back_up(home, "mail");
     in_mail(home, "rm -r /srv/mail/boxes/Marie; sync -f /srv/mail")?;
     backed_up?;
-    let (done, said) = run_test_restore(home, "mail")?;
-    ensure!(!done && said.contains("Marie: 1 messages in a mailbox that no account can open"), "{said}");
+
+    let (done, output) = run_test_restore(home, "mail")?;
+    ensure!(!done && output.contains("Marie: 1 messages in a mailbox that no account can open"), "{output}");
     let line = listed(home, "mail")?;
     let shown = line["drill"]["by_imap"].as_u64();
-    let lie = line["drill"]["message_files"].as_u64();
-    ensure!(shown.is_some() && shown < lie, "{line}");
+    let in_files = line["drill"]["message_files"].as_u64();
+    ensure!(shown.is_some() && shown < in_files, "{line}");
     nothing_is_left(home)?;
-    again_well(home)
+    check_next_restore_passes(home)
 }
 
 /// The daemon is killed while the restored notes run, and stays stopped during the check.
 fn is_killed(home: &Home) -> Result<()> {
     let notes = instance(home, "notes")?;
     back_up(home, "notes")?;
+
     std::thread::scope(|scope| -> Result<()> {
         let ordered = scope.spawn(|| run_test_restore(home, "notes"));
         // A service without a health check must run for ten seconds, so there is time to find it.
-        let trial = until(PATIENCE, "the restored notes to run", || {
+        let trial = until(TIMEOUT, "the restored notes to run", || {
             std::thread::sleep(Duration::from_millis(50));
             Ok(run(home, "docker ps --no-trunc --quiet --filter label=thermidor.trial").ok())
                 .map(|id| id.filter(|id| !id.is_empty()))
         })?;
+
         home.lab.radiator(SALON)?.unit("run", |unit| unit.down9())?;
         let about = "{{.HostConfig.NetworkMode}} {{index .Config.Labels \"thermidor.service\"}}";
         let seen = run(home, &format!("docker inspect --format '{about}' {trial}"))?;
         ensure!(seen == "none" || seen == "none <no value>", "{seen}");
-        let (containers, folder) = left(home)?;
+        let (containers, folder) = leftovers(home)?;
         ensure!(containers == [trial] && folder == "notes-alpes", "{containers:?}, {folder:?}");
         ensure!(instance(home, "notes")? == notes, "the notes themselves go on");
+
         // Long enough for the waiting command to notice that the daemon does not answer.
         std::thread::sleep(Duration::from_secs(2));
         home.lab.radiator(SALON)?.unit("run", |unit| unit.up())?;
-        let (done, said) = ordered.join().map_err(|_| anyhow::anyhow!("a thread panicked"))??;
-        ensure!(!done, "the daemon was stopped, but the command succeeded: {said}");
+        let (done, output) = ordered.join().map_err(|_| anyhow::anyhow!("a thread panicked"))??;
+        ensure!(!done, "the daemon was stopped, but the command succeeded: {output}");
         Ok(())
     })?;
-    until(PATIENCE, "what was left to be removed", || {
+
+    until(TIMEOUT, "what was left to be removed", || {
         std::thread::sleep(Duration::from_millis(300));
         Ok(nothing_is_left(home).ok())
     })?;
     home.wait(60, "the notes to run as before", |s| s.runs_on("notes") == Some(SALON))?;
     ensure!(instance(home, "notes")? == notes, "the notes themselves were touched");
-    let (done, said) = run_test_restore(home, "notes")?;
-    ensure!(done && said.contains("the service started in "), "{said}");
+
+    let (done, output) = run_test_restore(home, "notes")?;
+    ensure!(done && output.contains("the service started in "), "{output}");
     ensure!(listed(home, "notes")?["drill"]["message_files"].is_null(), "notes are no mail");
     nothing_is_left(home)
 }

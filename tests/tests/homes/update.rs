@@ -18,7 +18,7 @@ const START: &str = "echo $$EDITION >> /data/editions; case $$EDITION in bad) ;;
 const UPDATE: [&str; 5] = ["update", "notes", "--yes", "--wait", "2s"];
 const CHECK: [&str; 2] = ["update", "--check"];
 
-/// Of both accounts at the registry.
+/// The password of both accounts at the registry.
 const PASSWORD: &str = "warm";
 
 fn docker(home: &Home, radiator: &str, args: &[&str]) -> String {
@@ -28,18 +28,18 @@ fn docker(home: &Home, radiator: &str, args: &[&str]) -> String {
 /// The id of the app's container on a radiator, once that has this edition.
 fn container(home: &Home, radiator: &str, edition: &str) -> String {
     let filter = format!("label=edition={edition}");
-    let found = until(Duration::from_secs(60), &format!("edition {edition} on {radiator}"), || {
+    let result = until(Duration::from_secs(60), &format!("edition {edition} on {radiator}"), || {
         std::thread::sleep(Duration::from_millis(200));
         let id = docker(home, radiator, &["ps", "-aq", "-f", "label=thermidor.part=web", "-f", &filter]);
         Ok(Some(id).filter(|id| !id.is_empty()))
     });
-    found.unwrap_or_else(|e| {
+    result.unwrap_or_else(|e| {
         let there = docker(home, radiator, &["ps", "-a", "--format", "{{.Status}} {{.Labels}}"]);
         panic!("{e}; it has: {there}\n{:?}", home.status())
     })
 }
 
-/// When a radiator's engine has had events of these kinds, Unix ns.
+/// The times at which a radiator's engine has had events of these kinds, in nanoseconds since the Unix epoch.
 fn event_times(home: &Home, radiator: &str, since: Timestamp, kinds: &[&str]) -> Vec<u64> {
     let since = since.to_string();
     let now = Timestamp::now().to_string();
@@ -56,6 +56,7 @@ fn check_order_of_update(home: &Home, began: Timestamp) {
     let arrivals = times(&["pull", "tag"]);
     let stops = times(&["kill", "die"]);
     let seen = format!("on {RADIATORS:?}: pulls {pulls:?}, arrivals {arrivals:?}, stops {stops:?}");
+
     assert_eq!(pulls.iter().filter(|times| !times.is_empty()).count(), 1, "{seen}");
     let stopped = stops.iter().flatten().min().expect(&seen);
     assert!(arrivals.iter().all(|times| times.last().is_some_and(|arrived| arrived < stopped)), "{seen}");
@@ -64,13 +65,17 @@ fn check_order_of_update(home: &Home, began: Timestamp) {
 /// The account of `docker login` has used up its limit: the registry is asked once, and then left alone.
 fn check_pause_after_limit(home: &Home, registry: &ImageRegistry) {
     registry.set_account("root", PASSWORD, false);
-    let asked = || {
-        let told = home.expect_refusal_on("salon", &CHECK).unwrap();
-        assert!(told.contains("allows no more downloads") && told.contains("root is logged in"), "{told}");
+    let check = || {
+        let stderr = home.expect_refusal_on("salon", &CHECK).unwrap();
+        assert!(
+            stderr.contains("allows no more downloads") && stderr.contains("root is logged in"),
+            "{stderr}"
+        );
         registry.requests_over_limit()
     };
-    let first = asked();
-    assert_eq!(asked(), first, "it was asked during the pause");
+
+    let first = check();
+    assert_eq!(check(), first, "it was asked during the pause");
 }
 
 /// Waits until edition 2 runs on the data that only it and one first edition have written. Returns the active and a standby.
@@ -84,6 +89,7 @@ fn wait_for_edition_2(home: &Home) -> [&'static str; 2] {
         ["exec", id.as_str(), "/bin/sh", "-c", "while read line; do echo $line; done < /data/editions"];
     let data =
         until(Duration::from_secs(30), "the app to start", || Ok(active.run("docker", &read).ok())).unwrap();
+
     let mut editions: Vec<&str> = data.lines().collect();
     editions.dedup();
     assert!(matches!(editions[..], [first, "2"] if first.starts_with("1-")), "{editions:?}");
@@ -101,6 +107,7 @@ fn a_good_version_stays_a_bad_one_goes_back_and_images_are_handed_on() {
         registry.serve(radiator).unwrap();
     }
     home.form().unwrap();
+
     // Each radiator has another image under the tag, and the registry can't confirm any.
     registry.set_account("root", PASSWORD, true);
     for name in RADIATORS {
@@ -109,6 +116,7 @@ fn a_good_version_stays_a_bad_one_goes_back_and_images_are_handed_on() {
         docker(&home, name, &["pull", IMAGE]);
     }
     registry.withdraw();
+
     let compose = format!(
         "services:\n  web:\n    image: {IMAGE}\n    command: [ /bin/sh, -c, '{START}' ]\n    restart: \"no\"\n    \
          stop_grace_period: 1s\n    volumes: [ \"data:/data\" ]\nvolumes:\n  data:\n"
@@ -118,10 +126,12 @@ fn a_good_version_stays_a_bad_one_goes_back_and_images_are_handed_on() {
         std::fs::create_dir(&folder).unwrap();
         std::fs::write(folder.join("compose.yaml"), &compose).unwrap();
     }
+
     let radiators = RADIATORS.map(|name| format!("  {name}: {{ heats: room, power: 250 }}\n")).concat();
     let app = "  notes: { compose: ./notes/compose.yaml, size: 64m, replicas: 3 }\n";
     let yaml = format!("home: maison\nradiators:\n{radiators}apps:\n{app}");
     home.apply(&yaml).unwrap();
+
     let is_in_sync = |s: &thermidor_lab::home::Status| RADIATORS.iter().all(|name| s.in_sync(name));
     let status =
         home.wait(90, "notes to run on all replicas", |s| s.runs_on("notes").is_some() && is_in_sync(s));
@@ -130,6 +140,7 @@ fn a_good_version_stays_a_bad_one_goes_back_and_images_are_handed_on() {
         container(&home, name, &first);
     }
 
+    // A good version stays.
     registry.publish("2").unwrap();
     let shown = home.run_here(&CHECK).unwrap();
     assert!(shown.contains("notes web"), "{shown}");
@@ -137,6 +148,7 @@ fn a_good_version_stays_a_bad_one_goes_back_and_images_are_handed_on() {
     home.run_here(&UPDATE).unwrap();
     wait_for_edition_2(&home);
     check_order_of_update(&home, began);
+
     let images = RADIATORS.map(|name| {
         docker(&home, name, &["inspect", "-f", "{{.Config.Image}}", &container(&home, name, "2")])
     });
@@ -149,20 +161,23 @@ fn a_good_version_stays_a_bad_one_goes_back_and_images_are_handed_on() {
     let login = format!("  \"{ADDRESS}\": {{ user: marie, password: \"secret:registry\" }}\n");
     home.apply(&format!("{yaml}registries:\n{login}")).unwrap();
 
+    // A bad version is rolled back.
     registry.publish("bad").unwrap();
-    let told = home.expect_refusal_on("salon", &UPDATE).unwrap();
-    assert!(told.contains("notes went back") && told.contains("`.thermidor-before`"), "{told}");
+    let stderr = home.expect_refusal_on("salon", &UPDATE).unwrap();
+    assert!(stderr.contains("notes went back") && stderr.contains("`.thermidor-before`"), "{stderr}");
     assert!(home.run_here(&["status"]).unwrap().contains("update: notes went back"));
     let snapshots = home.run_here(&["volume", "snapshots", "notes"]).unwrap();
     assert!(snapshots.contains("update-1-") && !snapshots.contains("update-2-"), "{snapshots}");
     let [_, standby] = wait_for_edition_2(&home);
 
+    // While the registry is away, a standby gets its lost image from another radiator.
     registry.withdraw();
     let id = container(&home, standby, "2");
     let image = docker(&home, standby, &["inspect", "-f", "{{.Image}}", &id]);
     docker(&home, standby, &["rmi", "-f", &image]);
     docker(&home, standby, &["rm", &id]);
     container(&home, standby, "2");
+
     home.run_here(&["move", "notes", standby]).unwrap();
     home.wait(60, "notes to have moved", |s| s.runs_on("notes") == Some(standby)).unwrap();
     let [active, standby] = wait_for_edition_2(&home);
@@ -175,8 +190,9 @@ fn a_good_version_stays_a_bad_one_goes_back_and_images_are_handed_on() {
     let update = update.unwrap().stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     container(&home, active, "late");
     home.lab.radiator(active).unwrap().power_off().unwrap();
-    let told = String::from_utf8(update.wait_with_output().unwrap().stderr).unwrap();
-    assert!(told.contains("notes went back"), "{told}");
+
+    let stderr = String::from_utf8(update.wait_with_output().unwrap().stderr).unwrap();
+    assert!(stderr.contains("notes went back"), "{stderr}");
     home.wait(60, "notes to run elsewhere", |s| s.runs_on("notes").is_some_and(|on| on != active)).unwrap();
     let [survivor, _] = wait_for_edition_2(&home);
 
@@ -184,6 +200,7 @@ fn a_good_version_stays_a_bad_one_goes_back_and_images_are_handed_on() {
     registry.publish("3").unwrap();
     let yaml = yaml.replace("replicas: 3", "replicas: 3, auto_update: true");
     home.apply(&format!("{yaml}registries:\n{login}")).unwrap();
+
     let night = jiff::ZonedDateTime::now().tomorrow().unwrap().with().hour(3).minute(10).build().unwrap();
     let ahead_s = night.timestamp().as_second() - Timestamp::now().as_second();
     for name in RADIATORS.into_iter().filter(|name| *name != active) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use thermidor_lab::command::until;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome};
 
-const PATIENCE_S: u64 = 120;
+const TIMEOUT_S: u64 = 120;
 
 /// A service that answers each request with its `X-Forwarded-For`.
 pub const PAGE: &str = r#"  page:
@@ -29,38 +29,44 @@ pub const PAGE: &str = r#"  page:
 "#;
 
 fn fetch(curl: &mut Command) -> Result<String> {
-    let answer = curl.output()?;
-    ensure!(answer.status.success(), "{}", String::from_utf8_lossy(&answer.stderr));
-    Ok(String::from_utf8(answer.stdout)?)
+    let output = curl.output()?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    Ok(String::from_utf8(output.stdout)?)
 }
 
 fn move_on(home: &RecordHome, service: &str) -> Result<()> {
-    let status = home.home.wait(PATIENCE_S, "it to run", |s| s.runs_on(service).is_some())?;
+    let status = home.home.wait(TIMEOUT_S, "it to run", |s| s.runs_on(service).is_some())?;
     let to =
         RADIATORS.into_iter().find(|name| status.runs_on(service) != Some(*name)).context("a radiator")?;
-    // It is refused until that radiator has the container and the volume.
+
+    // The move is refused until that radiator has the container and the volume.
     let moved = || Ok(home.home.run_here(&["move", service, to]).ok());
-    until(Duration::from_secs(PATIENCE_S), "the move to be accepted", moved)?;
-    home.home.wait(PATIENCE_S, "it to have moved", |s| s.runs_on(service) == Some(to)).map(drop)
+    until(Duration::from_secs(TIMEOUT_S), "the move to be accepted", moved)?;
+    home.home.wait(TIMEOUT_S, "it to have moved", |s| s.runs_on(service) == Some(to)).map(drop)
 }
 
 #[test]
 fn a_page_is_served_through_a_move_of_its_service_and_of_the_web_server() -> Result<()> {
     let home = RecordHome::form_patient("web")?;
     home.declare(PAGE)?;
-    let patience = Duration::from_secs(PATIENCE_S);
+
+    let timeout = Duration::from_secs(TIMEOUT_S);
     let report =
         || serde_json::from_str::<serde_json::Value>(&home.home.run_here(&["web", "-o", "json"]).ok()?).ok();
-    let signed = until(patience, "a certificate", || {
-        Ok(report().filter(|r| r["sites"][0]["certificate"].is_object()))
-    })?;
+    let signed =
+        until(
+            timeout,
+            "a certificate",
+            || Ok(report().filter(|r| r["sites"][0]["certificate"].is_object())),
+        )?;
+
     let root = tempfile::NamedTempFile::new()?;
     std::fs::write(root.path(), signed["root"]["pem"].as_str().context("the root")?)?;
     let mut curl = home.home.lab.client("curl");
     curl.args(["-sSf", "--noproxy", "*", "--max-time", "90", "https://page.lan/", "--resolve"]);
     curl.arg(format!("page.lan:443:{}", home.home.lab.floating())).arg("--cacert").arg(root.path());
     let client = thermidor_lab::switch::address(thermidor_lab::CLIENT).to_string();
-    assert_eq!(until(patience, "the page", || Ok(fetch(&mut curl).ok()))?, client);
+    assert_eq!(until(timeout, "the page", || Ok(fetch(&mut curl).ok()))?, client);
 
     let has_moved = AtomicBool::new(false);
     std::thread::scope(|scope| -> Result<()> {
@@ -79,6 +85,7 @@ fn a_page_is_served_through_a_move_of_its_service_and_of_the_web_server() -> Res
         has_moved.store(true, Ordering::Relaxed);
         reader.join().expect("the reader ends").and(moved)
     })?;
+
     assert_eq!(report().context("the report")?["root"], signed["root"]);
     Ok(())
 }

@@ -20,6 +20,7 @@ fn a_restore_takes_every_part_of_an_app_back_to_its_backup() -> Result<()> {
     let home = &homes.home;
     declare_apps(home, &[APP])?;
     wait_for_entries(home, GUESTBOOK_PORT, &[])?;
+
     // The first backup begins by itself.
     wait_for_backup(home, home.current_radiator(), GUESTBOOK)?;
     sign(home, GUESTBOOK_PORT, "before")?;
@@ -46,6 +47,7 @@ fn all_parts_are_backed_up_at_one_moment(homes: &FriendHomes) -> Result<()> {
             page.lines().next().and_then(|line| line.strip_prefix("signed: ")).context("a count")?;
         Ok((counted.parse()?, page.lines().count() - 1))
     };
+
     let before = std::thread::scope(|scope| -> Result<usize> {
         let writer = scope.spawn(|| -> Result<()> {
             while !is_done.load(Ordering::Relaxed) {
@@ -60,6 +62,7 @@ fn all_parts_are_backed_up_at_one_moment(homes: &FriendHomes) -> Result<()> {
         is_done.store(true, Ordering::Relaxed);
         writer.join().expect("the writer ends").and(backed_up)
     })?;
+
     let (last, _) = counts()?;
     homes.run_ok(&["backup", "check", GUESTBOOK, "--drill"])?;
     homes.run_ok(&["restore", GUESTBOOK, "--yes"])?;

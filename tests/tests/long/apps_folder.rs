@@ -37,13 +37,13 @@ fn home_file(home: &Home) -> String {
     home.lab.radiators()[0].dir().join("home.yaml").display().to_string()
 }
 
-/// All that `apply` says.
+/// Runs `apply`, which must succeed, and returns all its output.
 fn apply(home: &Home, flags: &[&str]) -> Result<String> {
-    let said = home.lab.radiators()[0]
+    let output = home.lab.radiators()[0]
         .thermidor(&[&["apply", &home_file(home), "--yes"], flags].concat(), APP_PATIENCE_S)?;
-    let text = String::from_utf8([said.stdout, said.stderr].concat())?;
+    let text = String::from_utf8([output.stdout, output.stderr].concat())?;
     println!("{text}");
-    ensure!(said.status.success(), "{text}");
+    ensure!(output.status.success(), "{text}");
     Ok(text)
 }
 
@@ -60,6 +60,7 @@ fn the_folders_of_an_app_are_alive() -> Result<()> {
     let homes = FriendHomes::befriend(form_with_examples("apps-folder", &MAISON)?)?;
     homes.set_terms("alpes", "lend: 160m")?;
     let home = &homes.home;
+
     write_project_file(home, "papers/compose.yaml", COMPOSE)?;
     write_project_file(home, "papers/config/app.yml", "first")?;
     write_project_file(home, "papers/local.php", "first")?;
@@ -67,6 +68,7 @@ fn the_folders_of_an_app_are_alive() -> Result<()> {
     declare_apps(home, &[APP])?;
     wait_for_backup(home, home.current_radiator(), "papers")?;
     move_app(home, "papers", MAISON[1])?;
+
     edits_arrive(home)?;
     a_stopped_app_gives_and_takes_files(home)?;
     an_inbox_is_emptied(home)?;
@@ -91,6 +93,7 @@ fn edits_arrive(home: &Home) -> Result<()> {
     assert_eq!(in_web(home, "cat /config/app.yml")?, "first");
     apply(home, &[])?;
     assert_eq!(in_web(home, "cat /config/app.yml; echo own >/config/app.yml")?, "second");
+
     write_project_file(home, "papers/config/app.yml", "third")?;
     ensure!(failed_apply(home, "--yes")?.contains("keeps its own version"));
     assert_eq!(in_web(home, "cat /config/app.yml")?, "own");
@@ -104,8 +107,10 @@ fn a_stopped_app_gives_and_takes_files(home: &Home) -> Result<()> {
     let is_at_rest = || {
         home.wait(APP_PATIENCE_S, "the stop", |s| s.service("papers").is_some_and(|it| it.active.is_none()))
     };
+
     home.run_here(&["stop", "papers"])?;
     is_at_rest()?;
+
     write_project_file(home, "papers/config/app.yml", "fourth")?;
     apply(home, &[])?;
     home.run_here(&["cp", &local(home, "scans/letter.pdf")?, "papers:/data/"])?;
@@ -115,6 +120,7 @@ fn a_stopped_app_gives_and_takes_files(home: &Home) -> Result<()> {
         home.expect_refusal_on(MAISON[0], &["cp", "papers:/etc", "/run"])?
             .contains("/config, /consume, /data")
     );
+
     is_at_rest()?;
     for name in MAISON {
         let radiator = home.lab.radiator(name)?;
@@ -122,6 +128,7 @@ fn a_stopped_app_gives_and_takes_files(home: &Home) -> Result<()> {
         assert_eq!(fs::read_dir(&point)?.count(), 0, "{name} has a folder that would take writes");
         ensure!(fs::create_dir(point.join("folder")).is_err());
     }
+
     home.run_here(&["start", "papers"])?;
     assert_eq!(in_web(home, "cat /config/app.yml")?, "fourth");
     assert_eq!(
@@ -141,6 +148,7 @@ fn an_inbox_is_emptied(home: &Home) -> Result<()> {
         Ok(())
     })?;
     assert_eq!(in_web(home, "cat /consume/*; rm /consume/*")?, "billletter");
+
     move_app(home, "papers", MAISON[0])?;
     ensure!(apply(home, &[])?.contains("nothing changes"));
     assert_eq!(in_web(home, "ls -A /consume")?, "");
@@ -160,14 +168,16 @@ fn a_restore_takes_the_containers_path(homes: &FriendHomes) -> Result<()> {
         homes.run_ok(&["restore", "papers", typed])?;
         assert_eq!(run("cat")?, text);
     }
-    for (typed, words) in [
+
+    for (typed, expected) in [
         ("papers:/config", "restore papers /config"),
         ("papers/web", "restore papers web:/PATH"),
         ("papers", "nothing in that backup was missing"),
     ] {
-        let said = homes.home.lab.radiators()[0].thermidor(&["restore", typed, "/config"], APP_PATIENCE_S)?;
-        let said = String::from_utf8(said.stderr)?;
-        ensure!(said.contains(words), "{said}");
+        let output =
+            homes.home.lab.radiators()[0].thermidor(&["restore", typed, "/config"], APP_PATIENCE_S)?;
+        let output = String::from_utf8(output.stderr)?;
+        ensure!(output.contains(expected), "{output}");
     }
     Ok(())
 }
@@ -183,16 +193,20 @@ fn a_disk_is_left_where_it_is(home: &Home) -> Result<()> {
             format!("{before}  films: {{ compose: ./apps/films, size: 64m, {more} }}\n"),
         )
     };
+
     declare("")?;
     shell("mkdir -p /run/media/disk")?;
-    let said = failed_apply(home, "--dry-run")?;
-    ensure!(said.contains("no disk is mounted") && said.contains(LINE), "{said}");
+    let output = failed_apply(home, "--dry-run")?;
+    ensure!(output.contains("no disk is mounted") && output.contains(LINE), "{output}");
+
     shell("mount -t tmpfs disk /run/media/disk; head -c 2M /dev/zero >/run/media/disk/a")?;
-    let said = apply(home, &["--dry-run"])?;
-    ensure!(said.contains("another file system") && said.contains(LINE), "{said}");
+    let output = apply(home, &["--dry-run"])?;
+    ensure!(output.contains("another file system") && output.contains(LINE), "{output}");
+
     shell("head -c 70M /dev/zero >/run/media/disk/b")?;
     let refusal = home.expect_refusal_on(MAISON[0], &["apply", &home_file(home)])?;
     ensure!(refusal.split_once(LINE).is_some_and(|(_, later)| later.contains("`size: ")), "{refusal}");
+
     declare(LINE)?;
     apply(home, &[])?;
     assert_eq!(eventually("the films", || in_part(home, "films", "web", "ls /media"))?, "a\nb");

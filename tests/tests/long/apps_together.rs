@@ -98,7 +98,8 @@ fn apps_with_a_shared_network_and_folder_move_fail_over_and_are_restored_togethe
     let home = &homes.home;
     write_projects(home)?;
     declare_with_traefik(home, &ENTRIES)?;
-    let first = gathered(home)?;
+    let first = wait_until_gathered(home)?;
+
     plays(home, "old")?;
     a_loopback_port_answers_only_on_the_radiators(home)?;
     store(home, "first")?;
@@ -119,25 +120,29 @@ fn apps_with_a_shared_network_and_folder_move_fail_over_and_are_restored_togethe
         .context("a third")?;
     radiator_of(home, "player")?.run("docker", &["rename", "cinema", "picture-house"])?;
     eventually("the container's real name on another radiator", || {
-        let said = home.run_on(second, &["explain", "player"])?;
-        ensure!(said.contains("picture-house"), "{said}");
+        let output = home.run_on(second, &["explain", "player"])?;
+        ensure!(output.contains("picture-house"), "{output}");
         Ok(())
     })?;
     radiator_of(home, "player")?.run("docker", &["rename", "picture-house", "cinema"])?;
+
     let refusal = home.expect_refusal_on(home.current_radiator(), &["cp", "player:/tmp", "/run"])?;
     ensure!(refusal.contains("/films"), "{refusal}");
+
+    // During a move, the proxy gets no clients before the slow player listens.
     store(home, "slow")?;
     home.run_here(&["move", "player", second, "--no-wait"])?;
     home.wait(APP_PATIENCE_S, "the proxy to move", |status| status.runs_on("proxy") == Some(second))?;
     let to = SocketAddr::from((home.lab.floating(), PORT));
-    let answer = eventually("an answer", || home.lab.as_client(|| first_answer(to))?)?;
+    let response = eventually("an answer", || home.lab.as_client(|| first_response(to))?)?;
     // On a busy machine the player may need longer than clients are kept waiting.
     let log = std::fs::read_to_string(home.lab.radiator(second)?.dir().join("logs/run.log"))?;
     let has_waited_in_vain = log.contains("clients reach caddy now");
     ensure!(
-        answer.ends_with("200") || has_waited_in_vain,
-        "the proxy got clients before the player listened: {answer}"
+        response.ends_with("200") || has_waited_in_vain,
+        "the proxy got clients before the player listened: {response}"
     );
+
     home.wait(APP_PATIENCE_S, "all to move", |status| common_radiator(status) == Some(second))?;
     plays(home, "first")?;
     store(home, "moved")?;
@@ -186,7 +191,7 @@ fn common_radiator(status: &Status) -> Option<&str> {
 }
 
 /// Waits until all run on one radiator and are in sync everywhere; returns where.
-fn gathered(home: &Home) -> Result<String> {
+fn wait_until_gathered(home: &Home) -> Result<String> {
     NAMES.iter().try_for_each(|name| wait_until_whole(home, name))?;
     let status =
         home.wait(APP_PATIENCE_S, "all to run together", |status| common_radiator(status).is_some())?;
@@ -198,8 +203,8 @@ fn plays(home: &Home, film: &str) -> Result<()> {
     wait_for_page(home, PORT, &format!("/{film}"), film)
 }
 
-/// The protocol and the status code, also of an error page.
-fn first_answer(to: SocketAddr) -> Result<String> {
+/// Returns the protocol and the status code of a response, which may be an error page.
+fn first_response(to: SocketAddr) -> Result<String> {
     let mut stream = TcpStream::connect(to)?;
     let mut head = [0; 12];
     stream.set_read_timeout(Some(Duration::from_secs(60)))?;
@@ -233,9 +238,10 @@ fn a_loopback_port_answers_only_on_the_radiators(home: &Home) -> Result<()> {
 }
 
 fn a_power_cut_loses_no_stored_film(home: &Home) -> Result<()> {
-    let active = home.lab.radiator(&gathered(home)?)?;
+    let active = home.lab.radiator(&wait_until_gathered(home)?)?;
     let films: Vec<String> = (0..20).map(|number| format!("episode-{number}")).collect();
     films.iter().try_for_each(|film| post(home, film))?;
+
     active.power_off()?;
     home.wait(APP_PATIENCE_S, "all to fail over", |status| {
         common_radiator(status).is_some_and(|it| it != active.name())
@@ -243,8 +249,9 @@ fn a_power_cut_loses_no_stored_film(home: &Home) -> Result<()> {
     films.iter().try_for_each(|film| plays(home, film))?;
     store(home, "after-the-cut")?;
     wait_for_page(home, TRAEFIK_PORT, "/after-the-cut", "after-the-cut")?;
+
     active.power_on()?;
-    gathered(home).map(drop)
+    wait_until_gathered(home).map(drop)
 }
 
 fn a_restore_of_the_folder_reaches_both_apps(homes: &FriendHomes) -> Result<()> {
@@ -252,9 +259,11 @@ fn a_restore_of_the_folder_reaches_both_apps(homes: &FriendHomes) -> Result<()> 
     wait_for_backup(home, home.current_radiator(), "media")?;
     homes.run_ok(&["backup", "run", "media"])?;
     homes.run_ok(&["backup", "check", "media", "--drill"])?;
+
     in_part(home, "fetcher", "fetcher", "rm /media/films/moved")?;
     wait_for_backup(home, home.current_radiator(), "fetcher")?;
     store(home, "late")?;
+
     // The folder goes back only if it is named.
     homes.run_ok(&["restore", "fetcher", "--yes"])?;
     plays(home, "late")?;
@@ -262,6 +271,7 @@ fn a_restore_of_the_folder_reaches_both_apps(homes: &FriendHomes) -> Result<()> 
     plays(home, "moved")?;
     in_cinema(home, "test ! -e /films/late")?;
     store(home, "restored")?;
+
     homes.run_ok(&["restore", "media", "--yes", "--undo"])?;
     plays(home, "late")
 }
@@ -272,8 +282,9 @@ fn the_folder_outlasts_an_app(home: &Home) -> Result<()> {
     let running = radiator_of(home, "proxy")?
         .run("docker", &["ps", "--filter", "label=thermidor.home", "--format", "{{.Names}}"])?;
     ensure!(["player", "cinema", "fetcher"].iter().all(|name| !running.contains(name)), "{running}");
-    let said = home.run_here(&["explain", "player"])?;
-    ensure!(said.contains("waits for the folder media, which is stopped"), "{said}");
+
+    let output = home.run_here(&["explain", "player"])?;
+    ensure!(output.contains("waits for the folder media, which is stopped"), "{output}");
     home.run_here(&["service", "start", "media"])?;
     store(home, "last")?;
 

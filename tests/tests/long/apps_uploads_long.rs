@@ -17,7 +17,7 @@ use thermidor_tests::homes::uploads::{
 
 const WAYS: [Way; 4] = [Way::Direct, Way::Tunnel, Way::WebServer, Way::OtherAppsProxy];
 
-/// One way at a time, because the round for one client would also save what another has been told.
+/// The ways are tested one at a time, because the flush for one client would also save what was confirmed to another.
 #[test]
 fn power_cuts_lose_nothing_that_was_confirmed_on_any_way_also_without_a_daemon() -> Result<()> {
     let mut home = form_for_uploads("apps-uploads-cuts")?;
@@ -67,21 +67,23 @@ fn no_success_leaves_after_an_error_of_the_file_system() -> Result<()> {
     let home = form_for_uploads("apps-uploads-error")?;
     declare_apps(&home, &[&PLAIN_APP.entry("uploads", "size: 128m")])?;
     wait_until_whole(&home, PLAIN_APP.name)?;
+
     let active = radiator_of(&home, PLAIN_APP.name)?;
     let to = SocketAddr::from((active.address(), PLAIN_APP.port));
-    // It writes nothing, so the app itself notices no error.
+    // This request writes nothing, so the app itself notices no error.
     let post = || home.lab.as_client(|| request_page(to, "/", Some("")));
     eventually("the app", || post()?)?;
 
-    // It would stop the app and repair the volume, after which a success is right.
+    // The daemon would stop the app and repair the volume, after which a success is right.
     active.unit("run", |daemon| daemon.down9())?;
     let device = active.paths()?.volume(PLAIN_APP.name).join("mnt").metadata()?.dev();
     let numbers = format!("{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
     let inject =
         format!("echo test > /sys/fs/ext4/$(basename $(readlink /sys/dev/block/{numbers}))/trigger_fs_error");
     active.run("sh", &["-ec", &inject])?;
-    let answer = post()?;
-    ensure!(answer.is_err(), "{answer:?}");
+
+    let response = post()?;
+    ensure!(response.is_err(), "{response:?}");
     Ok(())
 }
 
@@ -98,14 +100,14 @@ fn clients_share_flushes_and_a_large_upload_a_logged_download_or_a_plain_folder_
 
     let ip = home.lab.radiator(active)?.address();
     let upload = |app: UploadApp, name: usize, bytes: usize| {
-        let limit = Duration::from_secs(APP_PATIENCE_S);
-        app.upload((ip, app.port).into(), &format!("files/{name}"), &"x".repeat(bytes), limit)
+        let timeout = Duration::from_secs(APP_PATIENCE_S);
+        app.upload((ip, app.port).into(), &format!("files/{name}"), &"x".repeat(bytes), timeout)
     };
     for app in [PLAIN_APP, local] {
         eventually("the app", || home.lab.as_client(|| upload(app, 0, 1))?)?;
     }
 
-    // The standby's flushes while so many clients share so many numbered requests.
+    // Counts the standby's flushes while the clients share the numbered requests.
     let flushes = |clients: usize, requests: usize, request: &(dyn Fn(usize) -> Result<()> + Sync)| {
         let before = disk_flushes(home.lab.radiator(standby)?)?;
         std::thread::scope(|scope| {
@@ -119,6 +121,7 @@ fn clients_share_flushes_and_a_large_upload_a_logged_download_or_a_plain_folder_
         })?;
         anyhow::Ok(disk_flushes(home.lab.radiator(standby)?)? - before)
     };
+
     let download = |_: usize| request_page((ip, PLAIN_APP.port).into(), "/logged/65536", None).map(drop);
     let logged = flushes(1, REQUESTS, &download)?;
     let folder = flushes(1, REQUESTS, &|name| upload(local, name, 20_000))?;

@@ -15,9 +15,11 @@ fn apply_reports_on_the_new_containers_however_slowly_the_old_ones_stop() -> Res
         );
         write_project_file(&home, "site/compose.yaml", &text)
     };
+
     write("sleep infinity")?;
     declare_apps(&home, &["site: { compose: ./apps/site, size: 64m }"])?;
     wait_until_whole(&home, "site")?;
+
     let salon = home.lab.radiator("salon")?;
     for (command, works) in [("sleep infinty", false), ("sleep 1d", true)] {
         write(command)?;
@@ -28,11 +30,12 @@ fn apply_reports_on_the_new_containers_however_slowly_the_old_ones_stop() -> Res
             .args(["apply", "--yes"])
             .arg(salon.dir().join("home.yaml"))
             .output()?;
-        let said = String::from_utf8_lossy(&ended.stdout);
+
+        let output = String::from_utf8_lossy(&ended.stdout);
         ensure!(
-            said.contains("Applied.")
-                && [ended.status.success(), said.contains("site is running")] == [works; 2],
-            "{command}: {said}"
+            output.contains("Applied.")
+                && [ended.status.success(), output.contains("site is running")] == [works; 2],
+            "{command}: {output}"
         );
     }
     Ok(())
@@ -51,6 +54,7 @@ fn a_share_that_hangs_is_a_problem_and_one_that_is_mounted_again_restarts_the_ap
         )
     };
     let server = mount()?;
+
     write_project_file(
         &home,
         "films/compose.yaml",
@@ -58,10 +62,11 @@ fn a_share_that_hangs_is_a_problem_and_one_that_is_mounted_again_restarts_the_ap
     )?;
     declare_apps(&home, &["films: { compose: ./apps/films, size: 64m, host: [ /run/media/nas ] }"])?;
     wait_until_whole(&home, "films")?;
-    let warns = |words: &str, is_so| {
-        eventually(words, || {
-            let said = home.run_here(&["status", "-o", "json"])?;
-            ensure!(said.contains(words) == is_so, "{said}");
+
+    let warns = |text: &str, is_so| {
+        eventually(text, || {
+            let output = home.run_here(&["status", "-o", "json"])?;
+            ensure!(output.contains(text) == is_so, "{output}");
             Ok(())
         })
     };
@@ -71,6 +76,7 @@ fn a_share_that_hangs_is_a_problem_and_one_that_is_mounted_again_restarts_the_ap
     shell(salon, "umount --lazy --no-canonicalize /run/media/nas")?;
     warns("no file system mounted at /run/media/nas", true)?;
     ensure!(!home.run_here(&["events"])?.contains("restarts it"));
+
     mount()?;
     thermidor_tests::homes::output::await_output(&home, "salon", &["events"], "restarts it")?;
     ensure!(
@@ -78,6 +84,7 @@ fn a_share_that_hangs_is_a_problem_and_one_that_is_mounted_again_restarts_the_ap
             .trim()
             == "reel"
     );
+
     warns("device-missing", false)?;
     shell(salon, &format!("kill -KILL {server}"))?;
     ensure!(home.run_here(&["events"])?.matches("restarts it").count() == 1);

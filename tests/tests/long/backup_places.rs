@@ -24,6 +24,7 @@ pub fn home_with_mail(test: &str) -> Result<Home> {
         options(&home_images())?,
     )?;
     lab.engines_ready()?;
+
     let home = Home::new(lab, "salon");
     home.init("maison", "salon", &[])?;
     set_password(&home)?;
@@ -34,9 +35,8 @@ pub fn home_with_mail(test: &str) -> Result<Home> {
 
 fn mailbox(home: &Home) -> Result<Vec<String>> {
     let all = imap(home, &["EXAMINE INBOX", "FETCH 1:* BODY.PEEK[]"])?;
-    let mut texts = Vec::from_iter(
-        all.split("Message-ID").skip(1).filter_map(|it| it.split(')').next()).map(String::from),
-    );
+    let messages = all.split("Message-ID").skip(1).filter_map(|it| it.split(')').next());
+    let mut texts: Vec<_> = messages.map(String::from).collect();
     texts.sort();
     ensure!(texts.len() == MESSAGES && texts.iter().all(|text| text.contains("Hello")), "{all}");
     Ok(texts)
@@ -50,11 +50,13 @@ fn cut_power_during_a_backup(home: &Home, keeper: &str, is_ext4_of_salon: bool) 
         salon,
         "docker exec thermidor.maison.mail dd if=/dev/urandom of=/srv/mail/large bs=1M count=100 conv=fsync",
     )?;
+
     let used = format!("df -m --output=used {MOUNTED} | tail -1");
     let enough = shell(keeper, &used)?.parse::<u64>()? + 8;
     let mut backup =
         salon.thermidor_command(&["backup", "run", "mail"], 300)?.stdin(Stdio::null()).spawn()?;
     shell(keeper, &format!("until [ $({used}) -gt {enough} ]; do sleep 0.02; done"))?;
+
     if is_ext4_of_salon {
         salon.cut_disk(MOUNTED.as_ref())?;
     }
@@ -70,6 +72,7 @@ fn with_disk(file_system: &str) -> Result<()> {
     disk.plug(salon, MOUNTED)?;
     expect(add_backup(salon, &[MOUNTED], "")?, true, "mail at disk: done")?;
     expect(typed(salon, &["status", "-o", "json"], "")?, true, "backup_disks")?;
+
     let words = write_words(&home)?;
     let before = mailbox(&home)?;
 
@@ -108,8 +111,8 @@ fn versions_are_noticed(salon: &Radiator, nas: &Radiator) -> Result<()> {
            'http://127.0.0.1:8000/backups?versioning='"
     );
     shell(nas, &script)?;
-    let (_, said) = ask_to_forget()?;
-    ensure!(said.contains("far keeps old versions") && !said.contains("for good"), "{said}");
+    let (_, output) = ask_to_forget()?;
+    ensure!(output.contains("far keeps old versions") && !output.contains("for good"), "{output}");
     expect(add_backup(salon, &["far"], "")?, true, "two lifecycle rules")
 }
 
@@ -119,9 +122,11 @@ fn with_server(kind: BackupServer) -> Result<()> {
     let nas = home.lab.radiator("nas")?;
     UsbDisk::formatted(&home, "raid", "ext4")?.plug(nas, MOUNTED)?;
     let address = kind.start(nas, MOUNTED)?;
+
     expect(add_backup(salon, &[&address], "another password")?, false, "refuses the login")?;
     expect(add_backup(salon, &[&address, "--name", "far"], LOGIN_PASSWORD)?, true, "mail at far: done")?;
     ensure!(!home.run_here(&["home-yaml"])?.contains("ouvre"), "the password is in home.yaml");
+
     let words = write_words(&home)?;
     let before = mailbox(&home)?;
     expect(typed(salon, &["backup", "run", "mail"], "")?, true, "done")?;
@@ -130,6 +135,7 @@ fn with_server(kind: BackupServer) -> Result<()> {
         true,
         &format!("{MESSAGES} messages"),
     )?;
+
     let forgotten = typed(salon, &["backup", "forget", "mail", "--older-than", "1s", "--yes"], "")?;
     match kind {
         BackupServer::Rest | BackupServer::SelfSignedRest => expect(forgotten, false, "far is append-only")?,
@@ -146,27 +152,35 @@ fn with_server(kind: BackupServer) -> Result<()> {
         BackupServer::Rest | BackupServer::SelfSignedRest => format!("{MOUNTED}/marie/thermidor-mail"),
     };
     check_with_restic(nas, &words, "far", &repository)?;
+
     let login =
         if kind == BackupServer::Sftp { shell(nas, "cat /run/marie")? } else { LOGIN_PASSWORD.into() };
     recover(&mut home, &words, &address, &login)?;
     ensure!(mailbox(&home)? == before);
+    faults_of_the_server_are_reported(&home, kind)
+}
+
+/// The recovered home backs up to the server, until that fails in several ways.
+fn faults_of_the_server_are_reported(home: &Home, kind: BackupServer) -> Result<()> {
     let neuf = home.lab.radiator("neuf")?;
     let nas = home.lab.radiator("nas")?;
     let back_up = || typed(neuf, &["backup", "run"], "");
     expect(back_up()?, true, "mail at far: done")?;
 
+    // The server becomes full, hangs, and then dies.
     shell(
         nas,
         &format!("dd if=/dev/zero of={MOUNTED}/films bs=1M || dd if=/dev/zero of={MOUNTED}/more || :"),
     )?;
     expect(back_up()?, false, "full")?;
+
     shell(nas, "kill -STOP $(cat /run/server.pid)")?;
     if kind == BackupServer::Rest {
         expect(back_up()?, false, "has not answered for")?;
     }
     shell(nas, "kill -KILL $(cat /run/server.pid)")?;
     expect(back_up()?, false, "can't be reached")?;
-    let status = await_output(&home, "neuf", &["status"], "can't be backed up to far: it can't be reached")?;
+    let status = await_output(home, "neuf", &["status"], "can't be backed up to far: it can't be reached")?;
     ensure!(status.matches("can't be reached").count() == 1, "{status}");
     Ok(())
 }
@@ -205,9 +219,11 @@ fn mail_comes_back_from_the_folder_of_a_friends_vault() -> Result<()> {
     let flags = ["friend", "--public", &nas.address().to_string(), "--lend", "64m", "--no-wait"];
     expect(add_backup(nas, &flags, "")?, true, "thermidor friend accept")?;
     home.wait(120, "the vault to run", |status| status.runs_on("vault").is_some())?;
+
     home.befriend("nas", "salon", "maison")?;
     home.wait_for_only_friend(120, "salon")?;
     expect(add_backup(nas, &["maison"], "")?, false, "`thermidor friend readdress maison HOST`")?;
+
     home.switch_to("salon");
     let salon = home.lab.radiator("salon")?;
     let nas = home.lab.radiator("nas")?;
@@ -225,6 +241,7 @@ fn mail_comes_back_from_the_folder_of_a_friends_vault() -> Result<()> {
             program.display()
         ),
     )?;
+
     nas.power_off()?;
     check_with_restic(
         home.lab.radiator("neuf")?,
@@ -232,6 +249,7 @@ fn mail_comes_back_from_the_folder_of_a_friends_vault() -> Result<()> {
         &copy,
         &format!("{copy}/friends/maison/repo/mail"),
     )?;
+
     recover(&mut home, &words, &copy, "")?;
     ensure!(mailbox(&home)? == before);
     Ok(())

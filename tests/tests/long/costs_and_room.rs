@@ -13,7 +13,7 @@ use thermidor_tests::homes::uploads::{PLAIN_APP, form_with_disks};
 
 const APP: &str = PLAIN_APP.name;
 const MIB: u64 = 1 << 20;
-/// The first backup of a day is made, and so is the one after a prune.
+/// This is long, because neither the first backup of a day nor the one after a prune is skipped.
 const BACKUP_TIMEOUT: Duration = Duration::from_secs(360);
 
 #[test]
@@ -55,6 +55,7 @@ fn a_standby_without_room_refuses_cp_and_restore(home: &Home) -> Result<()> {
     let active = radiator_of(home, APP)?.name();
     let standby = home.lab.radiators().iter().find(|it| ![active, "salon"].contains(&it.name()));
     let standby = standby.context("a standby")?;
+
     in_part(home, APP, "server", "rm /data/film")?;
 
     let data = standby.paths()?.data;

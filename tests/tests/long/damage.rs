@@ -24,17 +24,19 @@ fn image(home: &Home, radiator: &str) -> Result<PathBuf> {
 fn damage(home: &Home, on: &[&str], place: impl Fn() -> Result<u64>, bytes: &[u8]) -> Result<()> {
     home.run_here(&["service", "stop", "mail"])?;
     await_output(home, "salon", &["explain", "mail"], "mail was stopped by command")?;
+
     let at = place()?;
     for radiator in on {
         let file = File::options().write(true).open(image(home, radiator)?)?;
-        file.write_all_at(bytes, at).and_then(|()| file.sync_all())?;
+        file.write_all_at(bytes, at)?;
+        file.sync_all()?;
     }
     home.run_here(&["service", "start", "mail"]).map(drop)
 }
 
-fn await_inbox(home: &Home, words: &str) -> Result<()> {
-    let has_them = || Ok(imap(home, &READ_ALL).ok().filter(|all| all.contains(words)));
-    Ok(until(PATIENCE, words, has_them).map(drop)?)
+fn await_inbox(home: &Home, text: &str) -> Result<()> {
+    let has_them = || Ok(imap(home, &READ_ALL).ok().filter(|all| all.contains(text)));
+    Ok(until(PATIENCE, text, has_them).map(drop)?)
 }
 
 fn rotten_message(home: &Home) -> Result<()> {
@@ -46,20 +48,25 @@ fn rotten_message(home: &Home) -> Result<()> {
         Ok(block.context("the message")? as u64 * 1024)
     };
     let compare = || said_by(home, &["volume", "check", "mail"]);
+
     for _ in 0..2 {
         await_inbox(home, "<pay1000")?;
         compare()?;
+
         let file = File::options().write(true).open(image(home, &active)?)?;
-        file.write_all_at(b"9", place()? + MIB + 512).and_then(|()| file.sync_all())?;
+        file.write_all_at(b"9", place()? + MIB + 512)?;
+        file.sync_all()?;
         let forget = r#"for f in "$THERMIDOR_DATA"/volumes/mail/mnt/boxes/marie/Maildir/cur/*; do dd if="$f" iflag=nocache count=0; done"#;
         home.lab.radiator(&active)?.run("sh", &["-ec", forget])?;
         let is_rotten = |all: String| all.contains("z9") || all.contains("9z");
         ensure!(is_rotten(imap(home, &READ_ALL)?), "the damage has missed the message");
+
         compare()?;
         until(PATIENCE, "the repaired message", || {
             Ok(imap(home, &READ_ALL).is_ok_and(|all| !is_rotten(all)).then_some(()))
         })?;
     }
+
     await_output(home, "salon", &["status"], &format!("the disk of {active} keeps damaging data")).map(drop)
 }
 
@@ -78,27 +85,34 @@ fn export_saves_the_rest(home: &Home) -> Result<()> {
 fn damaged_inbox(home: &Home) -> Result<()> {
     let block = || -> Result<u64> {
         let image = format!("{}?offset={MIB}", image(home, "salon")?.display());
-        let said = output(Command::new("debugfs").args(["-R", "bmap /boxes/marie/Maildir 0", &image]))?;
-        Ok(MIB + 1024 * said.trim().parse::<u64>()?)
+        let printed = output(Command::new("debugfs").args(["-R", "bmap /boxes/marie/Maildir 0", &image]))?;
+        Ok(MIB + 1024 * printed.trim().parse::<u64>()?)
     };
+
     damage(home, &BOTH, || Ok(block()? + 1000), b"x")?;
-    let said = await_output(home, "salon", &["status"], "was taken before a repair")?;
+    let printed = await_output(home, "salon", &["status"], "was taken before a repair")?;
     await_inbox(home, "<pay1000")?;
-    let hint =
-        said.split('`').find(|it| it.starts_with("thermidor volume rm-snapshot")).context(said.clone())?;
+    let hint = printed
+        .split('`')
+        .find(|it| it.starts_with("thermidor volume rm-snapshot"))
+        .context(printed.clone())?;
     said_by(home, &hint.split_whitespace().skip(1).collect::<Vec<_>>())?;
 
     damage(home, &BOTH, block, &[7; 1024])?;
     await_output(home, "salon", &["status"], "`thermidor volume repair mail`")?;
     export_saves_the_rest(home)?;
-    let (is_done, said) = typed(home.lab.radiator("salon")?, &["volume", "repair", "mail"], "")?;
-    ensure!(is_done && said.contains("is repaired now") && said.contains("mnt/lost+found on "), "{said}");
-    ensure!(said.contains("boxes/marie/Maildir/ (may lack files)"), "{said}");
+
+    let (is_done, printed) = typed(home.lab.radiator("salon")?, &["volume", "repair", "mail"], "")?;
+    ensure!(
+        is_done && printed.contains("is repaired now") && printed.contains("mnt/lost+found on "),
+        "{printed}"
+    );
+    ensure!(printed.contains("boxes/marie/Maildir/ (may lack files)"), "{printed}");
     await_output(home, "salon", &["events"], "is repaired now")?;
 
     // The newest backup lacks the message, and the advice must not lead to it.
     said_by(home, &["backup", "run", "mail"])?;
-    let hint = said.split('`').find(|it| it.starts_with("thermidor restore")).context(said.clone())?;
+    let hint = printed.split('`').find(|it| it.starts_with("thermidor restore")).context(printed.clone())?;
     said_by(home, &hint.split_whitespace().skip(1).collect::<Vec<_>>())?;
     await_inbox(home, "<pay1000")?;
     said_by(home, &["backup", "run", "mail"]).map(drop)
@@ -107,12 +121,14 @@ fn damaged_inbox(home: &Home) -> Result<()> {
 fn destroyed_file_system(home: &Home) -> Result<()> {
     damage(home, &BOTH, || Ok(MIB), &vec![0; 256 << 20])?;
     await_output(home, "salon", &["status"], "`thermidor volume repair mail`")?;
-    let said = home.expect_refusal_on("salon", &["volume", "repair", "mail"])?;
-    ensure!(said.contains("into an empty volume"), "{said}");
+    let printed = home.expect_refusal_on("salon", &["volume", "repair", "mail"])?;
+    ensure!(printed.contains("into an empty volume"), "{printed}");
+
     let whole = yaml(&BOTH);
     home.apply(whole.split("services:").next().context("the radiators")?)?;
     until(PATIENCE, "its removal", || Ok(home.run_here(&["volume", "rm", "mail", "--yes"]).ok()))?;
     until(PATIENCE, "an empty volume", || Ok(home.apply(&whole).ok()))?;
+
     imap(home, &[])?;
     said_by(home, &["restore", "mail", "--yes"])?;
     await_inbox(home, "<pay1000")
@@ -121,13 +137,15 @@ fn destroyed_file_system(home: &Home) -> Result<()> {
 #[test]
 fn damaged_mail_is_repaired_by_the_home_or_by_following_its_advice() -> Result<()> {
     let home = form("damage", &BOTH)?;
-    // It is so long that it has an extent to itself, whose checksum lasts.
+    // The message is so long that it has an extent to itself, whose checksum lasts.
     let text =
         format!("Message-ID: <pay1000@test>\r\n\r\n{}", format!("{}\r\n", "z".repeat(900)).repeat(3500));
     imap(&home, &[&format!("APPEND INBOX (\\Seen) {{{}+}}\r\n{text}", text.len())])?;
+
     said_by(&home, &["backup", "run"])?;
     wait_for_backup(&home, "salon", "mail")?;
     home.wait(120, "two replicas", |s| BOTH.iter().all(|name| s.in_sync(name)))?;
+
     rotten_message(&home)?;
     damaged_inbox(&home)?;
     destroyed_file_system(&home)

@@ -32,19 +32,22 @@ fn a_running_project_comes_in_with_one_command_and_outlives_its_machines() -> Re
         Lab::new(&format!("first-project-{}", std::process::id()), &["salon"], options_with_stand_ins()?)?;
     let mut home = Home::new(lab, "salon");
     home.form_with(&["--slow=3"])?;
+
     add_the_project(&home)?;
     nothing_is_said_about_heat(&home)?;
     the_plan_names_hidden_data(&home)?;
     it_returns_onto_kept_data_unless_docker_runs_it(&home)?;
 
-    let [planned, dead, afterwards] = ["The old one still works", "The old one is dead", "Afterwards"];
+    let planned = "The old one still works";
+    let dead = "The old one is dead";
+    let afterwards = "Afterwards";
     home.lab.add("bureau")?.engine_ready()?;
     follow(&home, planned, "bureau")?;
     home.lab.radiator("salon")?.power_off()?;
     home.switch_to("bureau");
     has_the_photo(&home)?;
 
-    // This one is cave until it dies, and another machine takes its name.
+    // A further machine joins as cave and dies, and a spare one takes its name.
     home.lab.add("cave")?.engine_ready()?;
     home.join("cave", &[])?;
     home.start_units("cave", true)?;
@@ -67,6 +70,7 @@ fn add_the_project(home: &Home) -> Result<()> {
     write_project_file(home, "photos/compose.yaml", COMPOSE)?;
     docker_compose(salon, &folder, &["up", "--detach"])?;
     salon.run("docker", &["exec", "photos-web-1", "sh", "-c", "echo beach > /photos/first"])?;
+
     let refused = terminal(salon, "! thermidor add ./apps", "")?;
     ensure!(refused.contains("has no compose.yaml") && !salon.dir().join("home.yaml").exists());
 
@@ -80,9 +84,10 @@ fn add_the_project(home: &Home) -> Result<()> {
     home.run_here(&["status"])?;
 
     let imported = terminal(salon, "thermidor add ./apps/photos", "y\n")?;
-    for said in ["photos-web-1 has 10 s to stop", "photos is running on salon"] {
-        ensure!(imported.contains(said), "{imported}");
+    for output in ["photos-web-1 has 10 s to stop", "photos is running on salon"] {
+        ensure!(imported.contains(output), "{imported}");
     }
+
     ensure!(docker_compose(salon, &folder, &["ps", "--quiet"])?.trim().is_empty());
     ensure!(fs::read_to_string(salon.dir().join("home.yaml"))?.contains("compose: ./apps/photos"));
     has_the_photo(home)
@@ -96,9 +101,10 @@ fn has_the_photo(home: &Home) -> Result<()> {
 
 fn nothing_is_said_about_heat(home: &Home) -> Result<()> {
     for command in ["status", "status --wide", "top", "events", "explain photos", "service show photos"] {
-        let said = home.run_here(&Vec::from_iter(command.split(' ')))?;
+        let args: Vec<_> = command.split(' ').collect();
+        let output = home.run_here(&args)?;
         let is_of_heat = |word: &str| word == "W" || word.to_lowercase().starts_with("heat");
-        ensure!(!said.split_whitespace().any(is_of_heat), "{command}: {said}");
+        ensure!(!output.split_whitespace().any(is_of_heat), "{command}: {output}");
     }
     Ok(())
 }
@@ -116,6 +122,7 @@ fn it_returns_onto_kept_data_unless_docker_runs_it(home: &Home) -> Result<()> {
     let folder = in_projects(home, "photos")?;
     home.apply("home: maison\n")?;
     home.wait(120, "the app to end", |status| status.service("photos").is_none())?;
+
     eventually("its port to be free", || docker_compose(salon, &folder, &["up", "--detach"]))?;
     let refused = terminal(salon, "! thermidor add ./apps/photos --yes", "")?;
     ensure!(refused.contains("is in use under Docker Compose"), "{refused}");
@@ -129,12 +136,13 @@ fn it_returns_onto_kept_data_unless_docker_runs_it(home: &Home) -> Result<()> {
 fn follow(home: &Home, section: &str, new: &str) -> Result<String> {
     let text =
         GUIDE.split("\n## ").find(|it| it.starts_with(section)).context("the guide lacks the section")?;
-    let mut said = String::new();
+
+    let mut output = String::new();
     for (prompt, command) in text.lines().filter_map(|line| line.strip_prefix("    ")?.split_once('#')) {
-        said = match command.trim() {
+        output = match command.trim() {
             // The lab's machines share a host name, and have no systemd.
             "thermidor join" => {
-                let Some(token) = said.lines().find(|line| line.starts_with("thermidor-1")) else {
+                let Some(token) = output.lines().find(|line| line.starts_with("thermidor-1")) else {
                     bail!("no invitation comes before `join`");
                 };
                 let flags = format!("--radiator {prompt} --listen {}", home.listener(new)?);
@@ -151,5 +159,5 @@ fn follow(home: &Home, section: &str, new: &str) -> Result<String> {
             command => terminal(home.lab.radiator(prompt)?, command, "y\n")?,
         };
     }
-    Ok(said)
+    Ok(output)
 }

@@ -10,9 +10,9 @@ use thermidor_tests::homes::friends::{FriendHomes, LONG_INTERVAL, MAISON, NOTES,
 /// Terms of a friend that is slow enough to interrupt an upload.
 const SLOW: &str = "lend: 64m, up: 512k";
 /// An upload of this many bytes is a pack, since locks and indexes are smaller.
-const BEGUN: u64 = 256 << 10;
+const PACK_BEGUN_BYTES: u64 = 256 << 10;
 /// How long the network is cut: too long for a delayed packet, too short for any timeout.
-const CUT: Duration = Duration::from_secs(5);
+const CUT_DURATION: Duration = Duration::from_secs(5);
 
 #[test]
 fn a_friend_that_is_away_slow_or_cut_off_and_a_move_cost_nothing_but_time() {
@@ -22,7 +22,7 @@ fn a_friend_that_is_away_slow_or_cut_off_and_a_move_cost_nothing_but_time() {
     own_line(&homes).context("the home limits its own line").unwrap();
     cut_while_backing_up(&homes).context("a cable is cut in the middle of a pack").unwrap();
     moved(&homes).context("the service moves in the middle of its backup").unwrap();
-    doer_dies(&homes).context("the radiator that backs up loses its power").unwrap();
+    backing_up_radiator_dies(&homes).context("the radiator that backs up loses its power").unwrap();
     cut_while_restoring(&homes).context("a cable is cut in the middle of a restore").unwrap();
     one_file_comes_back(&homes).context("a person asks for one file").unwrap();
 }
@@ -32,16 +32,18 @@ fn a_friend_that_is_away_slow_or_cut_off_and_a_move_cost_nothing_but_time() {
 fn away(homes: &FriendHomes) -> Result<()> {
     homes.write("away", 1)?;
     let before = [homes.backup_line("alpes")?, homes.backup_line("plaine")?].map(|line| line.made_ms);
+
     homes.home.lab.cut_all(homes.radiator("plaine")?.name())?;
     homes.set_backup_interval("1m")?;
     let failed = homes.wait_for("plaine's absence to be noticed", || {
         Ok(Some(homes.backup_line("plaine")?).filter(|line| line.failure.is_some()))
     })?;
-    let why = failed.failure.clone().unwrap_or_default();
+    let reason = failed.failure.clone().unwrap_or_default();
     let address = homes.radiator("plaine")?.address().to_string();
-    ensure!(why.contains(&address), "{why}");
-    ensure!(why.contains("can't be reached") || why.contains("has not answered"), "{why}");
+    ensure!(reason.contains(&address), "{reason}");
+    ensure!(reason.contains("can't be reached") || reason.contains("has not answered"), "{reason}");
     ensure!(!failed.person && failed.made_ms == before[1], "the failure is temporary: {failed:?}");
+
     homes.wait_for("alpes to be served meanwhile", || {
         let line = homes.backup_line("alpes")?;
         Ok((line.made_ms > before[0] && line.proved_ms >= line.made_ms).then_some(()))
@@ -62,19 +64,20 @@ fn away(homes: &FriendHomes) -> Result<()> {
 fn slow(homes: &FriendHomes) -> Result<()> {
     homes.set_terms("alpes", "lend: 64m, up: 64k")?;
     homes.write("slow", 4)?;
+
     scope(|scope| {
         let backup = homes.back_up(scope, "alpes");
         let begun = homes.wait_for_upload("alpes", 64 << 10)?;
         homes.run_ok(&["backup", "run", NOTES, "--to", "plaine"])?;
-        let (found, all) = homes.wait_for("progress to be shown", || {
+        let (processed, all) = homes.wait_for("progress to be shown", || {
             let line = homes.backup_line("alpes")?;
             ensure!(line.state == BackupState::Runs, "{line:?}");
-            Ok(line.progress.filter(|(found, _)| *found > 0))
+            Ok(line.progress.filter(|(processed, _)| *processed > 0))
         })?;
-        ensure!(all >= found, "{found} of {all} bytes");
+        ensure!(all >= processed, "{processed} of {all} bytes");
         homes.set_terms("alpes", SLOW)?;
-        homes.wait_for_upload("alpes", begun + BEGUN)?;
-        proved(homes, backup)
+        homes.wait_for_upload("alpes", begun + PACK_BEGUN_BYTES)?;
+        wait_until_verified(homes, backup)
     })
 }
 
@@ -85,44 +88,49 @@ fn own_line(homes: &FriendHomes) -> Result<()> {
     let limit = "\nbackup: { up: { \"00:00-12:00\": 64k, \"12:00-00:00\": 64k } }\n";
     std::fs::write(&file, std::fs::read_to_string(&file)? + limit)?;
     homes.run_ok(&["apply", &file.to_string_lossy(), "--yes"])?;
+
     homes.write("limited", 4)?;
     scope(|scope| {
         let backup = homes.back_up(scope, "alpes");
-        homes.wait_for_upload("alpes", BEGUN)?;
+        homes.wait_for_upload("alpes", PACK_BEGUN_BYTES)?;
         sleep(Duration::from_secs(2));
         let arrived = homes.unfinished_upload_bytes("alpes")?;
-        ensure!((BEGUN..2 << 20).contains(&arrived), "{arrived} bytes of the pack are on their way");
+        ensure!(
+            (PACK_BEGUN_BYTES..2 << 20).contains(&arrived),
+            "{arrived} bytes of the pack are on their way"
+        );
         homes.set_backup_interval(LONG_INTERVAL)?;
-        proved(homes, backup)
+        wait_until_verified(homes, backup)
     })?;
+
     homes.in_notes("rm /data/limited; sync -f /data")?;
     homes.set_terms("alpes", SLOW)
 }
 
 /// Waits for a backup to alpes that was started meanwhile; it must succeed.
-fn proved(
+fn wait_until_verified(
     homes: &FriendHomes,
     backup: std::thread::ScopedJoinHandle<'_, Result<thermidor_tests::homes::friends::CommandResult>>,
 ) -> Result<()> {
-    let said = backup.join().map_err(|_| anyhow::anyhow!("a thread panicked"))??;
-    ensure!(said.done, "{}", said.text);
+    let output = backup.join().map_err(|_| anyhow::anyhow!("a thread panicked"))??;
+    ensure!(output.done, "{}", output.text);
     let line = homes.backup_line("alpes")?;
     ensure!(line.state == BackupState::Proved && line.failure.is_none(), "{line:?}");
     homes.wait_for_no_upload("alpes")?;
-    no_lock(homes)
+    ensure_no_lock(homes)
 }
 
 fn cut_while_backing_up(homes: &FriendHomes) -> Result<()> {
     homes.write("cut", 4)?;
     scope(|scope| {
         let backup = homes.back_up(scope, "alpes");
-        homes.wait_for_upload("alpes", BEGUN)?;
+        homes.wait_for_upload("alpes", PACK_BEGUN_BYTES)?;
         homes.home.lab.cut_all(homes.radiator("alpes")?.name())?;
-        sleep(CUT);
+        sleep(CUT_DURATION);
         let line = homes.backup_line("alpes")?;
         homes.home.lab.heal()?;
         ensure!(line.state == BackupState::Runs, "a blink ends nothing: {line:?}");
-        proved(homes, backup)
+        wait_until_verified(homes, backup)
     })
 }
 
@@ -132,16 +140,19 @@ fn moved(homes: &FriendHomes) -> Result<()> {
     let standby = MAISON.into_iter().find(|radiator| *radiator != active).context("a standby")?;
     homes.write("moved", 4)?;
     let sums = homes.checksums()?;
+
     scope(|scope| {
         let backup = homes.back_up(scope, "alpes");
-        homes.wait_for_upload("alpes", BEGUN)?;
+        homes.wait_for_upload("alpes", PACK_BEGUN_BYTES)?;
         homes.run_ok(&["move", NOTES, standby])?;
         homes.home.wait(120, "the notes to have moved", |s| s.runs_on(NOTES) == Some(standby))?;
-        proved(homes, backup)
+        wait_until_verified(homes, backup)
     })?;
+
     let by = homes.backup_line("alpes")?.by;
     ensure!(by.as_deref() == Some(standby), "{by:?} backed it up, and {standby} was the standby");
     homes.wait_for_checksums(&sums)?;
+
     // Later backups are made by the other radiator, once that is in sync.
     homes.home.wait(120, "the earlier active to be in sync", |s| s.in_sync(&active))?;
     homes.write("since", 1)?;
@@ -153,7 +164,7 @@ fn moved(homes: &FriendHomes) -> Result<()> {
 
 /// If the radiator that makes a backup dies, the other one starts it again, and the dead one's lock does not prevent
 /// that.
-fn doer_dies(homes: &FriendHomes) -> Result<()> {
+fn backing_up_radiator_dies(homes: &FriendHomes) -> Result<()> {
     let [salon, bureau] = MAISON;
     if homes.active()? != salon {
         homes.run_ok(&["move", NOTES, salon])?;
@@ -163,25 +174,32 @@ fn doer_dies(homes: &FriendHomes) -> Result<()> {
         let votes = s.voters() == 1 && s.member(salon).is_some_and(|m| m.votes);
         votes && s.leader.as_deref() == Some(salon) && s.runs_on(NOTES) == Some(salon) && s.in_sync(bureau)
     })?;
+
     homes.write("dies", 4)?;
     scope(|scope| {
         let backup = homes.back_up(scope, "alpes");
-        homes.wait_for_upload("alpes", BEGUN)?;
+        homes.wait_for_upload("alpes", PACK_BEGUN_BYTES)?;
         homes.home.lab.radiator(bureau)?.power_off()?;
-        let said = backup.join().map_err(|_| anyhow::anyhow!("a thread panicked"))??;
-        ensure!(!said.done && said.text.contains("the radiator that worked on it is off"), "{}", said.text);
+        let output = backup.join().map_err(|_| anyhow::anyhow!("a thread panicked"))??;
+        ensure!(
+            !output.done && output.text.contains("the radiator that worked on it is off"),
+            "{}",
+            output.text
+        );
         Ok(())
     })?;
+
     // Nothing was written since bureau lost its power, so it still counts as in sync.
     homes.run_ok(&["backup", "run", NOTES, "--to", "alpes"])?;
     let line = homes.backup_line("alpes")?;
     ensure!(line.by.as_deref() == Some(salon) && line.state == BackupState::Proved, "{line:?}");
-    no_lock(homes)?;
+    ensure_no_lock(homes)?;
+
     homes.home.lab.radiator(bureau)?.power_on()?;
     homes.home.wait(120, "bureau to be in sync again", |s| s.in_sync(bureau)).map(drop)
 }
 
-fn no_lock(homes: &FriendHomes) -> Result<()> {
+fn ensure_no_lock(homes: &FriendHomes) -> Result<()> {
     let locks = files(&homes.stored_backups("alpes")?.join("repo").join(NOTES).join("locks"))?;
     ensure!(locks.is_empty(), "locks are left: {locks:?}");
     Ok(())
@@ -195,23 +213,27 @@ fn cut_while_restoring(homes: &FriendHomes) -> Result<()> {
     homes.in_notes("echo changed > /data/1; rm /data/2; echo new > /data/new; sync -f /data")?;
     let now = homes.checksums()?;
     ensure!(now != backed_up, "nothing has changed");
+
     let staging = homes.volume()?.join(".thermidor-restore");
     homes.run_ok(&["restore", NOTES, "--yes", "--from", "alpes", "--no-wait"])?;
     homes.wait_for("files to be brought", || Ok((!files(&staging)?.is_empty()).then_some(())))?;
-    is_hidden(homes, ".thermidor-restore")?;
+    ensure_hidden(homes, ".thermidor-restore")?;
+
     homes.home.lab.cut_all(homes.radiator("alpes")?.name())?;
-    sleep(CUT);
+    sleep(CUT_DURATION);
     let restore = homes.restore()?;
     let meanwhile = homes.checksums()?;
     homes.home.lab.heal()?;
     ensure!(restore["waits_for_a_person"] == false && restore["held"] == false, "{restore}");
     ensure!(meanwhile == now, "{meanwhile} instead of {now}");
+
     restarted_and_moved(homes)?;
     homes.wait_for("the restore to be done", || {
         Ok((homes.restore()?["waits_for_a_person"] == true).then_some(()))
     })?;
     homes.wait_for_checksums(&backed_up)?;
-    is_hidden(homes, ".thermidor-before")?;
+    ensure_hidden(homes, ".thermidor-before")?;
+
     homes.run_ok(&["restore", NOTES, "--yes", "--undo"])?;
     homes.wait_for_checksums(&now)?;
     homes.run_ok(&["restore", NOTES, "--yes", "--keep"])?;
@@ -219,7 +241,7 @@ fn cut_while_restoring(homes: &FriendHomes) -> Result<()> {
 }
 
 /// A folder of the restore has files, but the container can neither see them, nor add one, nor move the folder.
-fn is_hidden(homes: &FriendHomes, name: &str) -> Result<()> {
+fn ensure_hidden(homes: &FriendHomes, name: &str) -> Result<()> {
     let folder = homes.volume()?.join(name);
     homes.wait_for("its files", || Ok((!files(&folder)?.is_empty()).then_some(())))?;
     let script =
@@ -238,6 +260,7 @@ fn restarted_and_moved(homes: &FriendHomes) -> Result<()> {
     })?;
     homes.set_terms("alpes", "lend: 64m, down: 128k")?;
     ensure!(seen["source"]["friend"] == "alpes", "{seen}");
+
     let continues = |what: &str| {
         // Until something is downloaded, which gives a time left, what was kept may still be being compared.
         let is_compared = |now: &serde_json::Value| done(now) >= done(&seen) || now["left_s"].is_u64();
@@ -245,16 +268,18 @@ fn restarted_and_moved(homes: &FriendHomes) -> Result<()> {
         ensure!(done(&after) >= done(&seen), "{what}: {after} after {seen}");
         Ok(())
     };
+
     let active = homes.active()?;
     homes.home.lab.radiator(&active)?.unit("run", |unit| unit.kill9())?;
     continues("progress after a restart")?;
+
     let standby = MAISON.into_iter().find(|radiator| homes.active().is_ok_and(|active| active != *radiator));
     let standby = standby.context("a standby")?;
     homes.home.wait(120, "the standby to be in sync", |s| s.in_sync(standby))?;
     homes.run_ok(&["move", NOTES, standby])?;
     homes.home.wait(120, "the notes to have moved", |s| s.runs_on(NOTES) == Some(standby))?;
     continues("progress after a move")?;
-    is_hidden(homes, ".thermidor-restore")?;
+    ensure_hidden(homes, ".thermidor-restore")?;
     homes.set_terms("alpes", "lend: 64m")
 }
 
@@ -265,13 +290,15 @@ fn one_file_comes_back(homes: &FriendHomes) -> Result<()> {
     ensure!(last["friend"] == "alpes" && last["complete"] == true && last["files"].is_u64(), "{listed}");
     let id = last["snapshot"].as_str().and_then(|id| id.get(..8)).context("its id")?;
     ensure!(homes.run_ok(&["backup", "ls", NOTES])?.contains(id), "the table lacks {id}");
+
     let refused = homes.run_failing(&["restore", NOTES, "/data/nothing"])?;
     ensure!(refused.contains("has nothing at /data/nothing. In /data it has: 1, 2"), "{refused}");
     ensure!(homes.restore()?.is_null(), "a restore has begun");
-    let said = homes.run_ok(&["restore", NOTES, "/data", "--deleted-since", "yesterday"])?;
+
+    let output = homes.run_ok(&["restore", NOTES, "/data", "--deleted-since", "yesterday"])?;
     let names_it =
         |line: Option<&str>| line.is_some_and(|line| line.contains(&format!("alpes's backup {id} of 20")));
-    ensure!(names_it(said.lines().next()) && names_it(said.lines().last()), "{said}");
+    ensure!(names_it(output.lines().next()) && names_it(output.lines().last()), "{output}");
     homes
         .in_notes("test -s /data/2; test $(cat /data/1) = changed; test -z \"$(ls /data | grep restored)\"")
         .map(drop)

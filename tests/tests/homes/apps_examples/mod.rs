@@ -27,8 +27,9 @@ const APPS: [&str; 7] = [
 ];
 /// The lab's radiators share `/dev`, but not `/run`.
 const STICK: &str = "/run/zigbee-stick";
+
 const CALLER_PORT: u16 = 7000;
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[test]
 fn the_examples_serve_through_a_power_cut_and_an_app_sees_who_calls() -> Result<()> {
@@ -37,6 +38,7 @@ fn the_examples_serve_through_a_power_cut_and_an_app_sees_who_calls() -> Result<
     write_project_file(&home, "caller/caller.py", include_str!("caller.py"))?;
     site::write_project(&home)?;
     add_ipv6(&home)?;
+
     let bureau = home.lab.radiator("bureau")?;
     plug_in_stick(bureau)?;
     declare_apps(&home, &APPS)?;
@@ -48,6 +50,7 @@ fn the_examples_serve_through_a_power_cut_and_an_app_sees_who_calls() -> Result<
     the_caller_is_seen(&home)?;
     site::everything_passes(&home).context("the app with a name")?;
     the_app_with_a_device_stays(&home)?;
+
     let blocks = wait_for_blocks(&home, 2)?;
     broker(&home, "mosquitto_pub", 1883, &["-t", "hall", "-r", "-q", "1", "-m", "19"])?;
     for app in ["dns", "site"] {
@@ -60,6 +63,7 @@ fn the_examples_serve_through_a_power_cut_and_an_app_sees_who_calls() -> Result<
     for app in ["dns", "site", "zigbee"] {
         wait_until_whole(&home, app)?;
     }
+
     bureau.power_off()?;
     dns_and_site_answer(&home)?;
     assert_eq!(retained(&home, 1883, "hall")?, "19");
@@ -85,33 +89,35 @@ fn add_ipv6(home: &Home) -> Result<()> {
     Ok(())
 }
 
-/// It is a second `/dev/zero`.
+/// Creates the stick's device, which is a second `/dev/zero`.
 fn plug_in_stick(radiator: &Radiator) -> Result<()> {
     radiator.run("mknod", &[STICK, "c", "1", "5"])?;
     Ok(())
 }
 
-/// The socket is connected, so it takes an answer only from the address that was asked.
-fn ask_by_udp(to: SocketAddr, question: &[u8]) -> Result<Vec<u8>> {
+/// The socket is connected, so it accepts a response only from the address that was queried.
+fn query_by_udp(to: SocketAddr, query: &[u8]) -> Result<Vec<u8>> {
     let socket = UdpSocket::bind(if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" })?;
     socket.connect(to)?;
-    socket.set_read_timeout(Some(ANSWER_MAX))?;
-    socket.send(question)?;
-    let mut answer = [0; 512];
-    let length = socket.recv(&mut answer)?;
-    Ok(answer[..length].to_vec())
+    socket.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
+    socket.send(query)?;
+
+    let mut response = [0; 512];
+    let length = socket.recv(&mut response)?;
+    Ok(response[..length].to_vec())
 }
 
 fn greeting_by_tcp(to: SocketAddr) -> Result<Vec<u8>> {
-    let mut stream = TcpStream::connect_timeout(&to, ANSWER_MAX)?;
+    let mut stream = TcpStream::connect_timeout(&to, RESPONSE_TIMEOUT)?;
     let mut greeting = Vec::new();
-    stream.set_read_timeout(Some(ANSWER_MAX))?;
+    stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
     stream.read_to_end(&mut greeting)?;
     ensure!(!greeting.is_empty(), "the connection was closed");
     Ok(greeting)
 }
 
-/// At the app's own radiator, through both others, and at the floating address.
+/// Checks that the app sees the client's address at its own radiator, through both others, and at the floating
+/// address.
 fn the_caller_is_seen(home: &Home) -> Result<()> {
     let addresses = |r: &Radiator| [IpAddr::from(r.address()), IpAddr::from(ipv6_of(r.port()))];
     let all = home.lab.radiators().iter().flat_map(addresses).chain([IpAddr::from(home.lab.floating())]);
@@ -119,7 +125,7 @@ fn the_caller_is_seen(home: &Home) -> Result<()> {
         let client =
             if to.is_ipv4() { switch::address(CLIENT).to_string() } else { ipv6_of(CLIENT).to_string() };
         let by_tcp = eventually(&format!("{to}/tcp"), || home.lab.as_client(|| greeting_by_tcp(to))?)?;
-        let by_udp = eventually(&format!("{to}/udp"), || home.lab.as_client(|| ask_by_udp(to, b"who"))?)?;
+        let by_udp = eventually(&format!("{to}/udp"), || home.lab.as_client(|| query_by_udp(to, b"who"))?)?;
         assert_eq!([String::from_utf8(by_tcp)?, String::from_utf8(by_udp)?], [client.as_str(); 2], "at {to}");
     }
     Ok(())
@@ -130,13 +136,14 @@ fn the_app_with_a_device_stays(home: &Home) -> Result<()> {
     assert_eq!(radiator_of(home, "zigbee")?.name(), "bureau");
     assert_eq!(retained(home, 1884, "zigbee2mqtt/bridge/state")?, r#"{"state":"online"}"#);
     in_part(home, "zigbee", "zigbee2mqtt", "cd /app/data; echo lamp >paired; sync paired .")?;
+
     let refusal = home.expect_refusal_on("salon", &["move", "zigbee", "salon"])?;
     let explanation = home.run_here(&["explain", "zigbee"])?;
     assert!(refusal.contains(STICK) && explanation.contains(STICK));
     Ok(())
 }
 
-/// Waits until the chain has more blocks than that; returns how many.
+/// Waits until the chain has more than `than` blocks, and returns their number.
 fn wait_for_blocks(home: &Home, than: u64) -> Result<u64> {
     eventually("the chain to grow", || {
         let blocks: u64 = in_part(home, "chain", "node", "wc -l </home/bitcoin/.bitcoin/blocks")?.parse()?;
@@ -160,11 +167,11 @@ fn retained(home: &Home, port: u16, topic: &str) -> Result<String> {
 }
 
 fn dns_and_site_answer(home: &Home) -> Result<()> {
-    // A header with one question, then the name, type A and class IN.
-    let question = b"\x12\x34\x01\0\0\x01\0\0\0\0\0\0\x07printer\x04home\x04arpa\0\0\x01\0\x01";
+    // The query is a header with one question, then the name, type A and class IN.
+    let query = b"\x12\x34\x01\0\0\x01\0\0\0\0\0\0\x07printer\x04home\x04arpa\0\0\x01\0\x01";
     let to = SocketAddr::from((home.lab.floating(), 53));
-    let answer = eventually("DNS", || home.lab.as_client(|| ask_by_udp(to, question))?)?;
-    let address: [u8; 4] = *answer.last_chunk().context("the answer is too short")?;
+    let response = eventually("DNS", || home.lab.as_client(|| query_by_udp(to, query))?)?;
+    let address: [u8; 4] = *response.last_chunk().context("the answer is too short")?;
     assert_eq!(Ipv4Addr::from(address), Ipv4Addr::new(192, 168, 1, 9));
     wait_for_page(home, 8081, "/", include_str!("../../../../examples/apps/site/html/index.html"))
 }

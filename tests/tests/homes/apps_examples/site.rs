@@ -11,7 +11,7 @@ use thermidor_tests::homes::apps::{APP_PATIENCE_S, eventually, write_project_fil
 const COMPOSE: &str = "services:\n  app:\n    image: python:3.11-slim\n    init: true\n    \
     command: python3 /app.py 0.0.0.0\n    environment: { PORT: 8000 }\n    expose: [ 8000 ]\n    \
     volumes: [ ./app.py:/app.py:ro ]\n";
-/// An address in the internet, of those that are kept for examples.
+/// An address in the internet, from a range that is reserved for examples.
 const OUTSIDER: &str = "203.0.113.9";
 const UPLOAD_BYTES: u64 = 100 << 20;
 
@@ -28,6 +28,7 @@ fn undisturbed(home: &Home, request: impl Fn() -> Result<String>) -> Result<Stri
             .map_err(|e| anyhow::anyhow!(e.text))?;
         Ok([state.address.epoch, state.services["web"].epoch, state.services["page"].epoch])
     };
+
     let before = epochs()?;
     request().or_else(|failure| {
         let moved = eventually("a new lease", || {
@@ -45,10 +46,12 @@ pub fn everything_passes(home: &Home) -> Result<()> {
         // A move ends an upload.
         home.wait(APP_PATIENCE_S, "it to have moved", |s| s.runs_on("web") == Some("salon"))?;
     }
+
     let root = eventually("the home's root", || {
         let report: serde_json::Value = serde_json::from_str(&home.run_here(&["web", "-o", "json"])?)?;
         Ok(report["root"]["pem"].as_str().context("there is none")?.to_owned())
     })?;
+
     let dir = tempfile::tempdir()?;
     let floating = home.lab.floating();
     fs::write(dir.path().join("root"), root)?;
@@ -58,12 +61,14 @@ pub fn everything_passes(home: &Home) -> Result<()> {
         include_str!("../../../../services/tests/it/web/socket_client.py"),
     )?;
     fs::File::create(dir.path().join("large"))?.set_len(UPLOAD_BYTES)?;
+
     let as_client = |line: &str| -> Result<String> {
         let script = format!("cd {}; mount --bind hosts /etc/hosts; {line}", dir.path().display());
         Ok(output(home.lab.client("unshare").args(["--mount", "sh", "-ec", &script]))?.trim().to_owned())
     };
-    let curl =
-        |words: &str| as_client(&format!("curl -sS --noproxy '*' --max-time 60 --cacert root {words}"));
+    let curl = |arguments: &str| {
+        as_client(&format!("curl -sS --noproxy '*' --max-time 60 --cacert root {arguments}"))
+    };
 
     let page = format!("page.lan {} https", switch::address(CLIENT));
     assert_eq!(eventually("the page", || curl("--fail https://page.lan/"))?, page);
@@ -79,6 +84,7 @@ pub fn everything_passes(home: &Home) -> Result<()> {
         "gtlsclient --quiet --exit-on-all-streams-close --download . page.lan 443 https://page.lan/page";
     assert_eq!(as_client(&format!("timeout 60 {by_quic} >&2; cat page"))?, page);
 
+    // A client from the internet is refused.
     as_client(&format!("ip address add {OUTSIDER}/32 dev eth0"))?;
     for radiator in home.lab.radiators() {
         radiator.run("ip", &["route", "add", OUTSIDER, "dev", "eth0"])?;

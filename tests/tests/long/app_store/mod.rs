@@ -12,7 +12,7 @@ use thermidor_tests::homes::apps::{
 };
 use thermidor_tests::homes::page::{PageClient, link_path, page_command};
 
-/// It counts the roots that Python trusts, and fetches a page with them.
+/// A command that counts the roots that Python trusts, and fetches a page with them.
 const CALL: &str = "python3 -c \"import os, ssl, urllib.request as r; os.environ['SSL_CERT_DIR'] = '/none'; \
     print(len(ssl.create_default_context().get_ca_certs()) > 50, \
     r.build_opener(r.ProxyHandler({})).open('https://greeter.lan/two/x', timeout=20).read().decode())\"";
@@ -31,6 +31,7 @@ pub(super) fn write_entry(home: &Home, id: &str, is_privileged: bool) -> Result<
         "extra_hosts": [format!("greeter.lan:{}", home.lab.floating())],
         "x-runtipi": { "is_main": true, "internal_port": 8000 },
     } } });
+
     let files = [
         ("config.json", config.to_string()),
         ("docker-compose.yml", compose.to_string()),
@@ -64,6 +65,7 @@ fn add_by_command(home: &Home, file: &Path) -> Result<()> {
     let before = fs::read_to_string(file)?;
     let path = file.to_string_lossy();
     let add = |more: &[&'static str]| [&["add", "--file", &path, "--yes"], more].concat();
+
     ensure!(home.run_here(&add(&["--list", "greets"]))?.contains("rooted"));
     ensure!(home.expect_refusal_on("salon", &add(&["greeter"]))?.contains("TITLE (Title)"));
     ensure!(home.expect_refusal_on("salon", &add(&["rooted", "--set", "TITLE=a"]))?.contains("--allow-root"));
@@ -89,17 +91,20 @@ fn add_on_page(home: &Home) -> Result<()> {
     let admin = eventually("a login", || PageClient::secure(home, at)?.logged_in(&of_admin))?;
     let family = PageClient::secure(home, at)?.logged_in(&of_family)?;
     ensure!(family.get("/add")?.status == 403 && family.form("/add/greeter", &[])?.status == 403);
+
     let list = admin.get("/add?search=greeter")?.body;
     ensure!(
         list.contains("/add/greeter") && list.contains("&lt;b&gt;Greets") && !list.contains("rooted"),
         "{list}"
     );
     ensure!(admin.get("/add/greeter")?.body.contains(r#"type="password" name="answer.PASSWORD""#));
+
     let send = |id: &str, title: &str, apply: &str| {
         let fields =
             [("name", "second"), ("answer.TITLE", title), ("answer.PASSWORD", "sesame2"), ("apply", apply)];
-        admin.form(&format!("/add/{id}"), &fields).map(|answer| answer.body)
+        admin.form(&format!("/add/{id}"), &fields).map(|response| response.body)
     };
+
     ensure!(send("rooted", "Deux", "")?.contains("may not add this app"));
     let plan = send("greeter", "Deux", "")?;
     let button = &plan.split_once(r#"name="apply" value=""#).with_context(|| plan.clone())?.1[..64];
@@ -119,6 +124,7 @@ fn apps_of_a_store_run_share_a_name_by_paths_and_trust_the_home() -> Result<()> 
         "salon",
     );
     home.form()?;
+
     write_entry(&home, "greeter", false)?;
     write_entry(&home, "rooted", true)?;
     let radiators = "{ salon: { heats: room, power: 250 }, bureau: { heats: room, power: 250 } }";
@@ -126,6 +132,7 @@ fn apps_of_a_store_run_share_a_name_by_paths_and_trust_the_home() -> Result<()> 
         "home: maison\naddress: {}/24\nradiators: {radiators}\nstores: apps/store\n",
         home.lab.floating()
     ))?;
+
     let file = home.lab.radiator("salon")?.dir().join("home.yaml");
     add_by_command(&home, &file)?;
     add_on_page(&home)?;
@@ -144,10 +151,11 @@ fn apps_of_a_store_run_share_a_name_by_paths_and_trust_the_home() -> Result<()> 
     ] {
         wait_for_site(&home, host, path, wanted)?;
     }
+
     for radiator in ["salon", "bureau"] {
         eventually("the move", || move_app(&home, "greeter", radiator))?;
-        let said = eventually("a call by HTTPS", || in_part(&home, "greeter", "main", CALL))?;
-        assert_eq!(said, "True Deux marie:sesame2 /x");
+        let printed = eventually("a call by HTTPS", || in_part(&home, "greeter", "main", CALL))?;
+        assert_eq!(printed, "True Deux marie:sesame2 /x");
     }
     Ok(())
 }
@@ -170,6 +178,7 @@ fn a_removed_app_is_added_again_onto_its_data_and_secrets() -> Result<()> {
         home.apply(without)?;
         home.wait(120, "the app to end", |status| status.service("greeter").is_none()).map(drop)
     };
+
     home.run_here(&[&add[..], &["--set", "PASSWORD=sesame1"]].concat())?;
     eventually("a note", || in_part(&home, "greeter", "main", "echo first > /state/note"))?;
     let before = kept()?;

@@ -63,6 +63,7 @@ fn no_restore_or_copy_combines_a_databases_files_from_two_times() -> Result<()> 
             ledger.run("echo letter > /data/attachment; sync -f /data")?;
         }
     }
+
     // The servers go on writing. SQLite does not, so that the backup has the logs of its crash.
     let servers = ledgers.iter_mut().filter(|ledger| ledger.is_server());
     under_commits(servers, || homes.run_ok(&["backup", "run", APP]))?;
@@ -85,7 +86,7 @@ fn no_restore_or_copy_combines_a_databases_files_from_two_times() -> Result<()> 
     a_folder_gets_whole_databases(&homes, &ledgers)
 }
 
-/// Does something while these databases get commits.
+/// Runs `work` while these databases get commits.
 fn under_commits<'a, 'h: 'a, T>(
     ledgers: impl IntoIterator<Item = &'a mut Ledger<'h>>,
     work: impl FnOnce() -> Result<T>,
@@ -97,8 +98,9 @@ fn under_commits<'a, 'h: 'a, T>(
         }
         anyhow::Ok(())
     };
+
     std::thread::scope(|scope| {
-        let writers = Vec::from_iter(ledgers.into_iter().map(|ledger| scope.spawn(move || write(ledger))));
+        let writers: Vec<_> = ledgers.into_iter().map(|ledger| scope.spawn(move || write(ledger))).collect();
         let outcome = work();
         is_done.store(true, Ordering::Relaxed);
         writers.into_iter().try_for_each(|writer| writer.join().expect("a writer ends")).and(outcome)
@@ -147,34 +149,34 @@ impl Ledger<'_> {
         Ok(())
     }
 
-    /// The database is intact, and has exactly the first so many commits.
+    /// Checks that the database is intact, and has exactly the first `commits` commits.
     fn expect(&self, commits: u64) -> Result<()> {
-        let found = eventually("the ledger", || self.run("database ledger"))?;
+        let ledger = eventually("the ledger", || self.run("database ledger"))?;
         ensure!(
-            found == format!("{commits} 1 {commits}"),
-            "{} has {found} instead of {commits} commits",
+            ledger == format!("{commits} 1 {commits}"),
+            "{} has {ledger} instead of {commits} commits",
             self.engine
         );
         Ok(())
     }
 
-    /// The same for the commits of a moment during the backup. Returns their number.
+    /// Checks that the database has the commits of one moment during the backup, and returns their number.
     fn expect_the_backup(&self) -> Result<u64> {
-        let found = eventually("the ledger", || self.run("database ledger"))?;
-        let commits = self.backed_up.clone().find(|commits| found == format!("{commits} 1 {commits}"));
+        let ledger = eventually("the ledger", || self.run("database ledger"))?;
+        let commits = self.backed_up.clone().find(|commits| ledger == format!("{commits} 1 {commits}"));
         commits
-            .with_context(|| format!("{} has {found} instead of {:?} commits", self.engine, self.backed_up))
+            .with_context(|| format!("{} has {ledger} instead of {:?} commits", self.engine, self.backed_up))
     }
 
-    /// Returns the command that they advise.
+    /// Checks that restores which merge files leave the database alone. Returns the command that they advise.
     fn merges_leave_it_alone(&mut self) -> Result<String> {
         let Self { homes, engine, .. } = *self;
         let has_attachment = self.has_attachment();
         let part = self.part();
         let folder = format!("{}:/data", self.engine);
         let advice = format!("thermidor restore {APP} {part} --replace");
-        let advises = |said: String| {
-            ensure!(said.contains(&format!("`{advice}`")), "no advice: {said}");
+        let advises = |output: String| {
+            ensure!(output.contains(&format!("`{advice}`")), "no advice: {output}");
             Ok(())
         };
         let merge = |more: &[&str]| {
@@ -204,7 +206,9 @@ impl Ledger<'_> {
         if self.has_attachment() {
             self.run("echo newer > /data/attachment")?;
         }
-        self.homes.run_ok(&Vec::from_iter(advice.split(' ').skip(1)))?;
+
+        let args: Vec<_> = advice.split(' ').skip(1).collect();
+        self.homes.run_ok(&args)?;
         let restored = self.expect_the_backup()?;
         ensure!(
             !self.has_attachment() || self.run("cat /data/attachment")? == "newer",
@@ -266,6 +270,7 @@ fn a_folder_gets_whole_databases(homes: &FriendHomes, ledgers: &[Ledger<'_>]) ->
         let below = ledger.path.replacen("/data", ledger.engine, 1);
         copies.push(ledger.copy_in(&saved.join(APP).join("volumes").join(below)));
     }
+
     copy_while_stopped(homes, copies)?;
     ledgers.iter().try_for_each(|ledger| ledger.expect_the_backup().map(drop))
 }
@@ -274,11 +279,13 @@ fn a_power_cut_does_not_stop_a_replacement(ledger: &Ledger<'_>) -> Result<()> {
     let homes = ledger.homes;
     wait_until_in_sync(&homes.home, APP)?;
     let active = radiator_of(&homes.home, APP)?;
+
     homes.run_ok(&["restore", APP, &ledger.part(), "--replace", "--no-wait"])?;
     homes.wait_for("the download to end", || Ok((restore(homes)?["brings"] == false).then_some(())))?;
     active.power_off()?;
     active.power_on()?;
     homes.wait_for("the swap", || Ok((restore(homes)?["waits_for_a_person"] == true).then_some(())))?;
+
     ledger.expect_the_backup()?;
     homes.run_ok(&["restore", APP, "--yes", "--undo"])?;
     ledger.expect(ledger.commits)?;
@@ -289,10 +296,11 @@ fn a_whole_restore_asks_on_a_terminal(homes: &FriendHomes) -> Result<()> {
     let line = format!("{} restore {APP}", thermidor_tests::program("thermidor")?.display());
     let mut terminal = homes.home.lab.radiator(MAISON[0])?.command("script")?;
     terminal.args(["-qec", &line, "/dev/null"]);
+
     let mut typing = terminal.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     typing.stdin.take().context("its input")?.write_all(b"n\n")?;
-    let said = String::from_utf8(typing.wait_with_output()?.stdout)?;
-    ensure!(said.contains("Restore all of bank?") && said.contains("nothing was changed"), "{said}");
+    let output = String::from_utf8(typing.wait_with_output()?.stdout)?;
+    ensure!(output.contains("Restore all of bank?") && output.contains("nothing was changed"), "{output}");
     ensure!(restore(homes)?.is_null(), "a restore has begun");
     Ok(())
 }

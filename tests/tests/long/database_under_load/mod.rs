@@ -46,6 +46,7 @@ impl Ledger {
         let declared = declared.join(", ");
         let last = volumes.len() - 1;
         let mode = mode.map(|mode| format!(", while: {mode}")).unwrap_or_default();
+
         format!(
             "{}services:\n  {name}:\n    image: {IMAGE}\n    volumes: [ {mounts} ]\n    \
              environment: {{ FIRST: /v0/first.db, SECOND: /v{last}/second.db, SYNCHRONOUS: \"{synchronous}\" }}\n    \
@@ -59,7 +60,7 @@ impl Ledger {
         homes.in_service(self.name, script)
     }
 
-    /// Waits until the first database has more transactions than that; returns how many.
+    /// Waits until the first database has more than `than` transactions, and returns their number.
     fn wait_for_more(&self, homes: &FriendHomes, than: u64) -> Result<u64> {
         let count = "test -e /tmp/opened; sqlite3 -cmd '.timeout 20000' \"$FIRST\" 'SELECT n FROM counter'";
         homes.wait_for(&format!("more than {than} transactions"), || {
@@ -73,15 +74,17 @@ impl Ledger {
         home.apply(&self.home_yaml())?;
         // The first backup begins by itself, perhaps before the databases exist.
         wait_for_backup(home, home.current_radiator(), name)?;
+
         let before = self.wait_for_more(homes, 100)?;
         homes.run_ok(&["backup", "run", name])?;
         let after = self.wait_for_more(homes, before)?;
-        // It writes again, and so has more than the backup.
+        // The service writes again, and so has more than the backup.
         self.wait_for_more(homes, after)?;
 
         self.run(homes, "rm /tmp/opened")?;
         homes.run_ok(&["restore", name, "--yes"])?;
         let opened = homes.wait_for("its next start", || self.run(homes, "cat /tmp/opened").map(Some))?;
+
         let ["ok", "0", first, "ok", "0", second] = opened.lines().collect::<Vec<_>>()[..] else {
             bail!("a database is damaged, or its money has changed: {opened}");
         };
@@ -93,6 +96,7 @@ impl Ledger {
             "not of one moment: {first} and {second} transactions"
         );
         ensure!((before..=after).contains(&first), "{first} transactions instead of {before} to {after}");
+
         homes.run_ok(&["restore", name, "--yes", "--keep"]).map(drop)
     }
 }

@@ -25,14 +25,16 @@ fn random_text(bytes: usize) -> String {
 impl Inbox {
     /// Sends messages with `bytes` of random data each, and returns the inbox once it has their texts.
     pub fn receive(homes: &FriendHomes, prefix: &str, count: usize, bytes: usize) -> Result<Self> {
-        let (home, to) = (&homes.home, address(&homes.home, 25)?);
+        let home = &homes.home;
+        let to = address(home, 25)?;
         let bodies: Vec<String> = (0..count).map(|_| random_text(bytes)).collect();
         let send = || -> Result<(), SendError> {
             let mut smtp = Smtp::open(to, &format!("paul@{ID_DOMAIN}"), &[USER.to_owned()])?;
             bodies.iter().enumerate().try_for_each(|(n, body)| smtp.send(&format!("{prefix}-{n}"), body))
         };
+
         homes.wait_for("a login", || Self::read(home).map(Some))?;
-        home.lab.as_client(send)?.map_err(|why| anyhow!("SMTP: {why:?}"))?;
+        home.lab.as_client(send)?.map_err(|error| anyhow!("SMTP: {error:?}"))?;
         homes.wait_for(&format!("the messages `{prefix}`"), || {
             let inbox = Self::read(home)?;
             let has_all = bodies.iter().all(|body| inbox.0.iter().any(|message| message.ends_with(body)));
@@ -47,7 +49,8 @@ impl Inbox {
             session.ask("EXAMINE INBOX")?;
             session.ask("UID FETCH 1:* (BODY.PEEK[])")
         };
-        let lines = home.lab.as_client(fetch)?.map_err(|why| anyhow!("IMAP: {why:?}"))?;
+
+        let lines = home.lab.as_client(fetch)?.map_err(|error| anyhow!("IMAP: {error:?}"))?;
         let fetched = lines.split(|line| line.starts_with("* ") && line.contains("BODY[]")).skip(1);
         let text = |lines: &[String]| {
             lines.iter().map(String::as_str).take_while(|line| *line != ")").collect::<Vec<_>>().join("\r\n")

@@ -20,13 +20,14 @@ use thermidor_tests::homes::recovery::{confirm_on, json_output, wrap_restic};
 const AWAY: &str = "alpes";
 /// The friend that has an older backup, and a part of the last upload.
 const REACHED: &str = "plaine";
+
 /// How wrong the clocks of the new machines are.
 const MONTHS_S: i64 = 200 * 24 * 3600;
 /// The last upload has 3 MiB of random data, which takes this line 24 seconds.
 const SLOW_LINE: &str = "backup: { up: 128k }\n";
 const LARGE_MESSAGES: usize = 12;
 const LARGE_BYTES: usize = 256 << 10;
-/// So much of it has arrived when the fire begins.
+/// How much of the last upload has arrived when the fire begins.
 const ARRIVED_BYTES: u64 = 256 << 10;
 
 /// restic is written in Go, which a machine's own clock does not reach. An option of ours comes later, and counts.
@@ -73,6 +74,7 @@ fn form() -> Result<FriendHomes> {
     let mut options = thermidor_tests::options(&home_images())?;
     options.own_clocks = true;
     let home = form_maison("fire", options)?;
+
     set_password(&home)?;
     home.apply(&without_backups(&maison_yaml()))?;
     wait_until_in_sync(&home, "mail")?;
@@ -114,6 +116,7 @@ fn burn_during_an_upload(homes: &FriendHomes) -> Result<()> {
         ensure!(!ended.done, "the backup was finished before the fire: {}", ended.text);
         Ok(arrived)
     })?;
+
     ensure!(stored(homes, "snapshots")? == snapshots, "the upload has made a snapshot");
     ensure!(!stored(homes, "locks")?.is_empty(), "the upload has left no lock");
     report(&format!("the house burnt when {arrived} bytes of {LARGE_MESSAGES} more messages had arrived"))
@@ -129,6 +132,7 @@ fn recover(homes: &mut FriendHomes, machine: &str, ahead_s: i64, words: &str) ->
     wrap_restic(bare, RESTIC_ON_A_NEW_MACHINE)?;
     let wrong_s = bare.run("date", &["+%s"])?.trim().parse::<i64>()? - jiff::Timestamp::now().as_second();
     ensure!(wrong_s.abs_diff(ahead_s) < 600, "the clock is ahead by {wrong_s} s");
+
     let paper = bare.dir().join("paper").display().to_string();
     std::fs::write(&paper, words)?;
 
@@ -146,9 +150,11 @@ fn recover(homes: &mut FriendHomes, machine: &str, ahead_s: i64, words: &str) ->
         &listen,
     ];
     let args = [&args[..], &["--others-are-unplugged"]].concat();
-    let asked = home.run_on(machine, &args).err().context("the friend that is away was passed over")?;
-    ensure!(format!("{asked:#}").contains("--accept-older"), "{asked:#}");
+
+    let refusal = home.run_on(machine, &args).err().context("the friend that is away was passed over")?;
+    ensure!(format!("{refusal:#}").contains("--accept-older"), "{refusal:#}");
     home.run_on(machine, &[&args[..], &["--accept-older"]].concat())?;
+
     home.start_units(machine, true)?;
     home.switch_to(machine);
     Ok(())
@@ -156,13 +162,15 @@ fn recover(homes: &mut FriendHomes, machine: &str, ahead_s: i64, words: &str) ->
 
 /// Mail must not start with the older backup, and must have all of the newest one once that friend is back.
 fn wait_for_the_friend(homes: &FriendHomes, backed_up: &Inbox) -> Result<()> {
-    let (home, machine) = (&homes.home, homes.home.current_radiator());
+    let home = &homes.home;
+    let machine = home.current_radiator();
     let restore = homes.wait_for("the restore to choose a backup, or to wait", || {
         let status = json_output(home, machine, &["status", "-o", "json"])?;
         let restore: RestoreLine = serde_json::from_value(status["restores"][0].clone())?;
         let waits = restore.trouble.contains(AWAY) && restore.trouble.contains("newer backup");
         Ok((waits || restore.source.is_some()).then_some(restore))
     })?;
+
     ensure!(restore.held && restore.source.is_none(), "the older backup is taken: {restore:?}");
     let status = home.wait(10, "a status", |_| true)?;
     ensure!(status.runs_on("mail").is_none(), "mail runs without its data: {status:?}");
@@ -180,6 +188,7 @@ fn back_up_again(homes: &FriendHomes) -> Result<()> {
     for friend in [AWAY, REACHED] {
         confirm_on(home, homes.radiator(friend)?.name(), 2)?;
     }
+
     // A vault learns of the confirmation a moment later.
     homes.wait_for("a backup at both friends", || home.run_here(&["backup", "run"]).map(Some))?;
     Inbox::receive(homes, "in-no-backup", 1, 2_000)?;
@@ -190,12 +199,13 @@ fn back_up_again(homes: &FriendHomes) -> Result<()> {
 fn compare(homes: &FriendHomes, when: &str, backed_up: &Inbox) -> Result<()> {
     let inbox = homes.wait_for("a login", || Inbox::read(&homes.home).map(Some))?;
     let wanted = backed_up.count();
-    let found = inbox.count();
+    let present = inbox.count();
     let lost = inbox.lacks(backed_up);
+
     report(&format!(
-        "{when}: {wanted} messages were backed up, {found} are there, {lost} are lost or changed"
+        "{when}: {wanted} messages were backed up, {present} are there, {lost} are lost or changed"
     ))?;
-    thermidor_lab::promise::ensure_kept(lost == 0 && found == wanted, || {
+    thermidor_lab::promise::ensure_kept(lost == 0 && present == wanted, || {
         format!("{when}: the inbox differs from the last finished backup")
     })?;
     Ok(())
