@@ -44,16 +44,16 @@ const HEATER_WATCH_TIME: Duration = Duration::from_secs(30);
 const WALK_TIME: Duration = Duration::from_secs(10);
 
 /// How long a home may take to show an effect.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// It is in the URLs of a plug.
+/// The password in the URLs of a plug.
 const PLUG_PASSWORD: &str = "sesame-ouvre-toi";
 
 fn released_program() -> Result<PathBuf> {
     std::env::var_os(RELEASED).map(PathBuf::from).context("run `make test TIER=upgrade`")
 }
 
-/// The first seven digits of its commit.
+/// Returns the first seven digits of the release's commit.
 fn release() -> Result<String> {
     let commit = std::env::var(COMMIT).context("run `make test TIER=upgrade`")?;
     Ok(commit.get(..7).context("FROM needs seven digits")?.to_owned())
@@ -94,12 +94,13 @@ fn the_released_package_upgrades_itself_with_one_command() -> Result<()> {
     let home = home_from_released_package("released-command")?;
     let clients = home.under_mail(|| {
         let processes = home.processes();
-        let (done, text) = home.upgrade(&[&home.package("broken")])?;
-        ensure!(!done && text.contains("version 1.5 failed on"), "{text}");
+        let (has_succeeded, text) = home.upgrade(&[&home.package("broken")])?;
+        ensure!(!has_succeeded && text.contains("version 1.5 failed on"), "{text}");
         ensure!(home.processes() == processes, "a process was restarted");
         home.wait_until_whole()?;
 
-        // Before 0.2.0 the installer can't repack a package that it has put back, so the changelog says to use apt there.
+        // Before 0.2.0 the installer can't repack a package that it has put back, so the changelog says to use apt
+        // there.
         let mut remaining = RADIATORS.len();
         if EARLY_RELEASES.contains(&release()?.as_str()) {
             let failed = RADIATORS.into_iter().find(|name| text.contains(&format!("failed on {name}")));
@@ -107,16 +108,19 @@ fn the_released_package_upgrades_itself_with_one_command() -> Result<()> {
             remaining -= 1;
         }
 
-        let (done, text) = home.upgrade(&[&home.package("2")])?;
-        ensure!(done && text.matches("was upgraded").count() == remaining, "{text}");
+        let (has_succeeded, text) = home.upgrade(&[&home.package("2")])?;
+        ensure!(has_succeeded && text.matches("was upgraded").count() == remaining, "{text}");
+
         let salon = home.home.lab.radiator(home.home.current_radiator())?;
         salon.run("/usr/lib/thermidor/thermidor", &["upgrade"])?;
         ensure!(home.versions()? == ["2.0"; 3], "the new command has not followed the switch to its end");
         ensure_upgraded(&home)?;
+
         let address = (home.home.lab.floating(), 25).into();
         let client = GreetedClient { home: &home.home, service: "mail", address, first_words: "" };
         client.agrees("an upgraded home", Sight::is_healthy).map(drop)
     })?;
+
     println!("{clients:?}");
     ensure!(clients.messages > 20, "{clients:?}");
     Ok(())
@@ -191,9 +195,9 @@ fn plug(home: &Home) -> Result<(SocketAddr, Receiver<PlugRequest>)> {
             lines.find(String::is_empty);
             drop(lines);
 
-            let answered =
+            let responded =
                 stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n");
-            if answered.is_ok() && requests.send(PlugRequest { sender: peer.ip(), line }).is_err() {
+            if responded.is_ok() && requests.send(PlugRequest { sender: peer.ip(), line }).is_err() {
                 return;
             }
         }
@@ -205,7 +209,7 @@ fn plug(home: &Home) -> Result<(SocketAddr, Receiver<PlugRequest>)> {
 fn await_heat(requests: &Receiver<PlugRequest>) -> Result<()> {
     let on = format!("GET /on?password={PLUG_PASSWORD} ");
     requests.try_iter().for_each(drop);
-    Ok(until(PATIENCE, "the plug's `on`", || {
+    Ok(until(TIMEOUT, "the plug's `on`", || {
         Ok(requests.try_iter().find(|it| it.line.starts_with(&on)).map(drop))
     })?)
 }
@@ -219,12 +223,12 @@ fn witness_reads_password(home: &Home) -> Result<bool> {
 /// The broker forgets what is retained, so only a home that still serves Home Assistant is discovered again.
 fn serves_home_assistant(home: &Home, broker: &mut Mosquitto, target_c: f64) -> Result<()> {
     broker.restart()?;
-    let found =
+    let discovery =
         broker.client("mosquitto_sub").args(["-t", "homeassistant/#", "-C", "1", "-W", "120"]).output()?;
-    ensure!(String::from_utf8_lossy(&found.stdout).contains("thermidor/maison"), "{found:?}");
+    ensure!(String::from_utf8_lossy(&discovery.stdout).contains("thermidor/maison"), "{discovery:?}");
 
     let heated = RADIATORS[0];
-    until(PATIENCE, "the target from Home Assistant", || {
+    until(TIMEOUT, "the target from Home Assistant", || {
         let sent =
             broker.publish(&format!("thermidor/maison/{heated}/target/set"), &target_c.to_string(), false);
         std::thread::sleep(Duration::from_secs(1));
@@ -244,10 +248,10 @@ fn has_heating_to_do(home: &Home) -> Result<()> {
     Ok(())
 }
 
-/// What a home keeps whose file has entries that would be refused if they were new.
+/// Checks that a home keeps its heating, although its file has entries that would be refused if they were new.
 fn keeps_its_heating(home: &Home, requests: &Receiver<PlugRequest>, broker: &mut Mosquitto) -> Result<()> {
     let is_sealed = || Ok(matches!(witness_reads_password(home), Ok(false)).then_some(()));
-    until(PATIENCE, "the URLs to be sealed", is_sealed)?;
+    until(TIMEOUT, "the URLs to be sealed", is_sealed)?;
     await_heat(requests)?;
     serves_home_assistant(home, broker, 22.0)?;
     has_heating_to_do(home)?;
@@ -268,6 +272,7 @@ fn the_released_package_keeps_its_heating_with_a_witness_and_switches_no_heater_
     let mut home = home_from_released_package("released-heater")?;
     home.add_witness()?;
     let home = Arc::new(home);
+
     let [heated, second, away] = RADIATORS;
     let (plug, requests) = plug(&home.home)?;
     let for_broker = home.clone();
@@ -284,7 +289,7 @@ fn the_released_package_keeps_its_heating_with_a_witness_and_switches_no_heater_
     await_heat(&requests)?;
     ensure!(home.home.run_on(WITNESS, &["home-yaml"])?.contains(PLUG_PASSWORD), "the release has sealed it");
 
-    // The hold keeps it on the old program for longer than it would bear with a silent radiator.
+    // The hold keeps that radiator on the old program for longer than it would bear with a silent radiator.
     home.apt_mark(away, "hold")?;
     home.home.run_here(&["off", away, "--power-off"])?;
     home.home.lab.radiator(away)?.power_off()?;
@@ -310,6 +315,7 @@ fn the_released_package_keeps_its_heating_with_a_witness_and_switches_no_heater_
         home.home.run_here(&["on", away])?;
         home.wait_until_whole()
     })?;
+
     ensure!(home.versions()? == ["2.0"; 4], "{:?}", home.versions());
     Ok(())
 }
@@ -334,8 +340,8 @@ fn demands_a_backup(member: &Radiator, old: &Path, new: &Path) -> Result<()> {
         cmp "$1" /usr/local/bin/thermidor"#;
     let old = old.to_string_lossy();
     let new = new.to_string_lossy();
-    let said = member.run("unshare", &["--mount", "sh", "-ec", script, "sh", &old, &new])?;
-    ensure!(said.contains("back up every service") && said.contains("--no-way-back"), "{said}");
+    let refusal = member.run("unshare", &["--mount", "sh", "-ec", script, "sh", &old, &new])?;
+    ensure!(refusal.contains("back up every service") && refusal.contains("--no-way-back"), "{refusal}");
     Ok(())
 }
 
@@ -352,7 +358,7 @@ fn stopped_machines_whose_program_was_replaced_by_hand_arrive_with_their_data() 
     })
 }
 
-/// It is what `system install --no-way-back` does, and the documented way from the first release.
+/// This is what `system install --no-way-back` does, and the documented way from the first release.
 #[test]
 #[ignore = "needs a released program: make test TIER=upgrade"]
 fn running_members_whose_program_is_replaced_in_turn_arrive_with_their_data() -> Result<()> {
@@ -374,6 +380,7 @@ fn arrives_with_its_data(test: &str, replace: fn(&[Radiator], &Path) -> Result<(
     let old = released_program()?;
     let new = options(&images_of_both()?)?;
     let released = |options: &mut Options| *options = Options { binary: old.clone(), ..new.clone() };
+
     let mut home = RecordHome::form_on(test, &released, &[])?;
     set_password(&home.home)?;
     home.declare_with(MAIL_SERVICE, MAIL_VOLUME)?;

@@ -1,4 +1,5 @@
-//! Two homes behind carriers' NATs and a rented server go from bare machines to mail, a verified backup and a recovery.
+//! Two homes behind carriers' NATs and a rented server go from bare machines to mail, a verified backup and a
+//! recovery.
 
 use crate::homes::web::PAGE;
 use anyhow::{Context, Result, ensure};
@@ -13,8 +14,8 @@ use thermidor_tests::homes::provider::{DNS_KEY, FILES, finish};
 use thermidor_tests::homes::recovery::{json_output, wait_for_backup};
 use thermidor_tests::homes::three_radiators::RADIATORS;
 
-/// A NAT may forget a connection after this long, s. It is more than the time between two pings.
-const NAT_FORGETS_S: u32 = 20;
+/// A NAT may forget a connection after this long. It is more than the time between two pings.
+const NAT_TIMEOUT_S: u32 = 20;
 
 struct Commons {
     maison: Home,
@@ -30,7 +31,7 @@ type Step = fn(&mut Commons) -> Result<()>;
 
 #[test]
 fn two_closed_homes_get_mail_backups_and_a_recovery_through_a_gateway() -> Result<()> {
-    let mut it = Commons::bare()?;
+    let mut commons = Commons::bare()?;
     let began = Instant::now();
     let steps: [(&str, Step); 10] = [
         ("the gateway", Commons::add_gateway),
@@ -44,9 +45,10 @@ fn two_closed_homes_get_mail_backups_and_a_recovery_through_a_gateway() -> Resul
         ("a backup", Commons::back_up),
         ("a recovery", Commons::recover),
     ];
+
     for (name, step) in steps {
         println!("== {name}, after {} s", began.elapsed().as_secs());
-        step(&mut it).context(name)?;
+        step(&mut commons).context(name)?;
     }
     Ok(())
 }
@@ -66,12 +68,12 @@ fn edit(home: &Home, old: &str, new: &str) -> Result<()> {
     home.apply(&text.replace(old, new))
 }
 
-/// Waits until `status` has these words, or lacks them. Returns all that it says.
-fn status_says(home: &Home, words: &str, is_wanted: bool) -> Result<String> {
-    eventually(&format!("`status` to say {words:?}: {is_wanted}"), || {
+/// Waits until `status` contains `text`, or lacks it if `is_wanted` is false. Returns the whole status.
+fn wait_for_status(home: &Home, text: &str, is_wanted: bool) -> Result<String> {
+    eventually(&format!("`status` to say {text:?}: {is_wanted}"), || {
         std::thread::sleep(Duration::from_millis(500));
         let status = json_output(home, home.current_radiator(), &["status", "-o", "json"])?.to_string();
-        ensure!(status.contains(words) == is_wanted, "{status}");
+        ensure!(status.contains(text) == is_wanted, "{status}");
         Ok(status)
     })
 }
@@ -92,23 +94,27 @@ impl Commons {
         let options = Options { routed: true, ..thermidor_tests::options(&home_images())? };
         let internet = Internet::new(&named("net"), &options)?;
         output(&mut internet.command(&format!("{FILES}/internet.sh")))?;
+
         let home = |name: &str, radiators: &[&str], kind| {
             let lab = Lab::new(&named(name), radiators, options.clone())?;
             let line = internet.attach(&lab, kind)?;
             lab.engines_ready()?;
             anyhow::Ok((Home::new(lab, radiators[0]), line))
         };
+
         let (maison, line) = home("maison", &RADIATORS, LineKind::Carrier)?;
         let (alpes, other) = home("alpes", &["chalet"], LineKind::Carrier)?;
         let (porte, public) = home("porte", &["vps"], LineKind::Public)?;
         for line in [&line, &other] {
-            line.forget_after(NAT_FORGETS_S)?;
+            line.forget_after(NAT_TIMEOUT_S)?;
             line.block(25)?;
         }
+
         // A stall of a second must not restart mail under a step that asks only once.
         maison.form_with(&["--slow", "2"])?;
         alpes.init("alpes", "chalet", &["--slow", "4"])?;
         porte.init("porte", "vps", &["--slow", "4"])?;
+
         Ok(Self {
             maison,
             alpes,
@@ -152,6 +158,7 @@ impl Commons {
             &self.porte,
             &["add", "gateway", "--for", "maison", "--public", &public, "--file", &yaml, "--yes"],
         )?;
+
         pair(&self.porte, &self.maison, "maison")?;
         pair(&self.porte, &self.alpes, "alpes")?;
         self.alpes.apply(
@@ -159,11 +166,12 @@ impl Commons {
              vault: { recipe: vault, settings: { lend: 128m }, volumes: [ \"vault:/srv/vault\" ] }\n\
              volumes: { vault: { size: 256m } }\n",
         )?;
-        status_says(&self.alpes, "porte refuses this home: alpes is not under passes", true)?;
+        wait_for_status(&self.alpes, "porte refuses this home: alpes is not under passes", true)?;
+
         // The usual ports are maison's now.
         run(&self.porte, &["add", "gateway", "--for", "alpes", "--file", &yaml, "--yes"])?;
         ensure!(std::fs::read_to_string(&yaml)?.contains("      alpes: []\n"));
-        status_says(&self.alpes, "the gateway porte", false).map(drop)
+        wait_for_status(&self.alpes, "the gateway porte", false).map(drop)
     }
 
     fn set_up_mail(&mut self) -> Result<()> {
@@ -171,6 +179,7 @@ impl Commons {
         let gateway = self.gateway.to_string();
         self.set_record("page", "A", &gateway)?;
         std::fs::write(file(home, "root.crt")?, self.in_internet("cat /run/internet/root.crt")?)?;
+
         let radiators = RADIATORS.map(|name| format!("  {name}: {{ heats: room, power: 250 }}\n")).concat();
         let sites = "[ { name: page.lan, port: 8000 }, { name: page.example.org, port: 8000 } ]";
         let page = PAGE
@@ -186,6 +195,7 @@ impl Commons {
         std::fs::write(&yaml, text)?;
         home.set_secret("mail/marie", "lavande-et-thym-marie")?;
         home.set_secret("mail/dns", DNS_KEY)?;
+
         let setup = "mail setup example.org --account marie --without spam-filter,calendars,auto-update --dns rfc2136 \
                      --dns-set server=ns.example.com --dns-set key_name=home --yes --file";
         let setup = |more: &[&str]| {
@@ -193,12 +203,15 @@ impl Commons {
         };
         ensure!(setup(&["--dry-run"])?.contains("This line is closed to mail. A gateway"));
         ensure!(!setup(&["--gateway", "porte"])?.contains("On the router"));
+
         let checked = home.lab.radiator(RADIATORS[0])?.thermidor(&["mail", "check"], 240)?;
         let checked =
             String::from_utf8_lossy(&checked.stdout).split_whitespace().collect::<Vec<_>>().join(" ");
-        for words in [&format!("port 25 of {gateway} leads to this mail server"), "is open through porte"] {
-            ensure!(checked.contains(words), "{checked}");
+        for expected in [&format!("port 25 of {gateway} leads to this mail server"), "is open through porte"]
+        {
+            ensure!(checked.contains(expected), "{checked}");
         }
+
         self.client(&["arrives", "the first"])?;
         self.client(&["leaves", "the answer", &gateway]).map(drop)
     }
@@ -211,31 +224,37 @@ impl Commons {
             ensure!(seen.trim() == HOST.to_string(), "the site has seen {seen}");
             Ok(())
         })?;
-        let of_lan = format!(
+
+        let fetch_lan_site = format!(
             "curl -ksS --max-time 60 -o /dev/null -w '%{{http_code}}' --resolve page.lan:443:{} https://page.lan/",
             self.gateway
         );
-        let status = self.in_internet(&of_lan)?;
+        let status = self.in_internet(&fetch_lan_site)?;
         ensure!(status.trim() == "403", "a site of the LAN answers {status} to the internet");
         Ok(())
     }
 
     fn bind_certificates(&mut self) -> Result<()> {
-        let status =
-            status_says(&self.maison, "no CAA record keeps the gateway from getting a certificate", true)?;
+        let status = wait_for_status(
+            &self.maison,
+            "no CAA record keeps the gateway from getting a certificate",
+            true,
+        )?;
         let account = status
             .split_once("accounturi=")
             .and_then(|(_, rest)| rest.split('\\').next())
             .context("no account")?;
         let bound = |account: &str| format!("0 issue \"acme.example.com;accounturi={account}\"");
+
         self.set_record("@", "CAA", &bound("https://acme.example.com/of-the-gateway"))?;
-        status_says(
+        wait_for_status(
             &self.maison,
             "page.example.org names another ACME account, https://acme.example.com/of-the",
             true,
         )?;
+
         self.set_record("@", "CAA", &bound(account))?;
-        status_says(&self.maison, "CAA record", false).map(drop)
+        wait_for_status(&self.maison, "CAA record", false).map(drop)
     }
 
     fn cut_power_under_mail(&mut self) -> Result<()> {
@@ -245,6 +264,7 @@ impl Commons {
         }
         wait_until_whole(home, "mail")?;
         let active = radiator_of(home, "mail")?;
+
         std::thread::scope(|scope| {
             let stream = scope.spawn(|| self.client(&["stream"]));
             let cut = || {
@@ -257,6 +277,7 @@ impl Commons {
             self.in_internet("touch /run/internet/stop")?;
             outcome.and(stream.join().unwrap())
         })?;
+
         active.power_on()?;
         self.client(&["leaves", "from the other radiator", &self.gateway.to_string()]).map(drop)
     }
@@ -276,11 +297,13 @@ impl Commons {
             ensure!(self.maison.run_here(&["events"])?.contains("outgoing mail, 1 connections a day"));
             Ok(())
         })?;
-        // The second is for a run that crosses midnight.
+
+        // The second message is for a run that crosses midnight.
         for subject in ["one too many", "two too many"] {
             self.client(&["submit", subject])?;
         }
-        status_says(&self.maison, "outgoing mail waits, because the gateway porte refuses", true)?;
+
+        wait_for_status(&self.maison, "outgoing mail waits, because the gateway porte refuses", true)?;
         eventually("the reason in the queue", || {
             ensure!(
                 self.maison
@@ -289,14 +312,16 @@ impl Commons {
             );
             Ok(())
         })?;
+
         edit(&self.porte, "sends: 1", "sends: true")?;
-        status_says(&self.maison, "outgoing mail waits", false).map(drop)
+        wait_for_status(&self.maison, "outgoing mail waits", false).map(drop)
     }
 
     /// The record must not turn to the home's own line, which is closed.
     fn withdraw_port(&mut self) -> Result<()> {
         edit(&self.porte, "[25, 80,", "[80,")?;
-        status_says(&self.maison, "no mail arrives: the DNS names the gateway porte", true)?;
+        wait_for_status(&self.maison, "no mail arrives: the DNS names the gateway porte", true)?;
+
         let log = radiator_of(&self.maison, "mail")?.dir().join("logs/run.log");
         eventually("the home to leave the record alone", || {
             ensure!(std::fs::read_to_string(&log)?.contains("`thermidor mail dns --write` confirms that"));
@@ -305,19 +330,22 @@ impl Commons {
         let record =
             self.in_internet("knotc --socket /run/internet/knot.sock zone-read example.org mail A")?;
         ensure!(record.trim().ends_with(&self.gateway.to_string()), "{record}");
+
         edit(&self.porte, "[80,", "[25, 80,")?;
-        status_says(&self.maison, "no mail arrives", false).map(drop)
+        wait_for_status(&self.maison, "no mail arrives", false).map(drop)
     }
 
     fn back_up(&mut self) -> Result<()> {
         let address = pair(&self.alpes, &self.maison, "maison")?;
         ensure!(address == format!("{}/alpes", self.gateway), "{address}");
         self.maison.wait_for_friend(120, RADIATORS[0], "alpes")?;
+
         edit(
             &self.maison,
             "    recipe: mail",
             "    backup: { every: 1h, to: [alpes], retry: 5s, drill: never }\n    recipe: mail",
         )?;
+
         run(&self.maison, &["backup", "run"])?;
         ["mail", "home-itself"]
             .into_iter()
@@ -326,9 +354,11 @@ impl Commons {
 
     fn recover(&mut self) -> Result<()> {
         let words = self.maison.run_here(&["kit", "print", "-o", "words"])?;
+
         self.maison.lab.radiators().iter().try_for_each(|radiator| radiator.power_off())?;
         self.maison.lab.add("neuf")?.engine_ready()?;
         self.maison.switch_to("neuf");
+
         let home = &self.maison;
         let alpes = format!("{}/alpes", self.gateway);
         let paper = file(home, "paper")?;
@@ -337,8 +367,9 @@ impl Commons {
         let how = ["--radiator", RADIATORS[0], "--listen", &listen, "--others-are-unplugged"];
         run(home, &[&["recover", "--yes", "--kit", &paper, "--friend", &alpes][..], &how].concat())?;
         home.start_units("neuf", true)?;
+
         // A thief with the words must not get the home's mail.
-        status_says(home, "porte refuses this home: its recovery is not confirmed", true)?;
+        wait_for_status(home, "porte refuses this home: its recovery is not confirmed", true)?;
         eventually("the confirmation", || {
             ensure!(
                 run(&self.porte, &["friend", "confirm", "maison", "--yes"])?
@@ -346,11 +377,13 @@ impl Commons {
             );
             Ok(())
         })?;
+
         home.wait(240, "mail and the web", |s| s.runs_on("mail").is_some() && s.runs_on("web").is_some())?;
         self.client(&["is_there", "the first"])?;
         self.client(&["arrives", "after the recovery"])?;
         // The web server's volume is new, and the records still name the account that has got this certificate.
         self.sites_see_their_clients()?;
+
         let home = &self.maison;
         let accounts = "cat /srv/web/caddy/acme/*/users/*/*.json";
         let accounts = home

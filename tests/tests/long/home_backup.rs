@@ -56,6 +56,7 @@ fn a_later_app_is_backed_up_with_its_host_folder_and_recovered() -> Result<()> {
 fn protect_the_home(home: &Home, usb: &UsbDisk) -> Result<String> {
     let salon = home.lab.radiator("salon")?;
     let check = || typed(salon, &["status", "--check"], "");
+
     ensure!(home.apply(&format!("{YAML}backup: {{ to: [ nowhere ] }}\n")).is_err());
     home.apply(YAML)?;
     home.wait(APP_PATIENCE_S, "the notes to run", |status| status.runs_on("notes").is_some())?;
@@ -75,6 +76,7 @@ fn add_the_album(home: &Home, disk: &UsbDisk) -> Result<()> {
     let fill =
         "mkdir -p 2026/thumbs films; echo sea >2026/sea; echo s >2026/thumbs/sea; truncate -s 6G films/long";
     shell(salon, &format!("cd {DISK}; {fill}"))?;
+
     write_project_file(home, "album/compose.yaml", COMPOSE)?;
     let file = salon.dir().join("home.yaml");
     std::fs::write(&file, std::fs::read_to_string(&file)? + ALBUM)?;
@@ -94,8 +96,8 @@ fn add_the_album(home: &Home, disk: &UsbDisk) -> Result<()> {
 
 fn restore_by_name(home: &Home) -> Result<()> {
     let salon = home.lab.radiator("salon")?;
-    let restore = |args: &[&str], words| {
-        expect(typed(salon, &[&["restore", "album", "--yes"], args].concat(), "")?, true, words)
+    let restore = |args: &[&str], expected| {
+        expect(typed(salon, &[&["restore", "album", "--yes"], args].concat(), "")?, true, expected)
     };
     shell(salon, &format!("cd {DISK}; rm -r films 2026/*; echo hill >2026/hill"))?;
 
@@ -117,7 +119,8 @@ fn restore_by_name(home: &Home) -> Result<()> {
     Ok(())
 }
 
-/// The app writes the same count to a database and to its log, one after the other. restic reads a large file between them.
+/// The app writes the same count to a database and to its log, one after the other. restic reads a large file
+/// between them.
 fn a_database_is_backed_up_at_one_moment(home: &Home) -> Result<()> {
     let salon = home.lab.radiator("salon")?;
     let writer = r#"import itertools, os
@@ -127,6 +130,7 @@ files = [os.open(name, os.O_CREAT | os.O_WRONLY) for name in ("a.db", "a.db-wal"
 for count in itertools.count():
     for file in files:
         os.pwrite(file, b"SQLite format 3\0%4080d" % count, 0)"#;
+
     salon.run("docker", &["exec", "-d", "thermidor.maison.album.web", "python3", "-c", writer])?;
     eventually("the database", || shell(salon, &format!("test -s {DISK}/db/a.db-wal")))?;
     expect(typed(salon, &["backup", "run", "album"], "")?, true, "album at disk: done")?;
@@ -139,6 +143,7 @@ for count in itertools.count():
     let main = count("a.db")?;
     let log = count("a.db-wal")?;
     ensure!(main == log || main == log + 1, "the database is at {main}, and its log at {log}");
+
     eventually("the copy to be removed", || {
         shell(salon, r#"test -z "$(ls "$THERMIDOR_DATA"/backup/copies; grep backup/stage /proc/mounts)""#)
     })?;
@@ -153,6 +158,7 @@ fn no_backup_without_the_disk(home: &Home) -> Result<()> {
     eventually("a backup of all", || {
         expect(typed(salon, &["backup", "run"], "")?, true, "album at disk: done")
     })?;
+
     shell(salon, &format!("umount --lazy {DISK}"))?;
     expect(typed(salon, &["backup", "run", "album"], "")?, false, "no file system mounted at /run/media/disk")
 }
@@ -161,6 +167,7 @@ fn recover_onto_an_empty_disk(home: &mut Home, usb: &UsbDisk, words: &str) -> Re
     let empty = UsbDisk::formatted(home, "empty", "ext4")?;
     let salon = home.lab.radiator("salon")?;
     let neuf = home.lab.radiator("neuf")?;
+
     shell(salon, &format!("until umount {USB}; do sleep 0.2; done"))?;
     salon.power_off()?;
     usb.plug(neuf, USB)?;

@@ -29,6 +29,7 @@ for option in "tcp-user-timeout 4" "keepalive-time 2" "keepalive-interval 1"; do
 done
 gluster --mode=script volume start homes
 "#;
+
 const MOUNT: &str = "mkdir -p /run/shared && mount -t glusterfs \"$1:/homes\" /run/shared";
 
 fn mount(home: &RecordHome, radiator: &str) -> Result<()> {
@@ -38,19 +39,19 @@ fn mount(home: &RecordHome, radiator: &str) -> Result<()> {
 }
 
 /// The status text of the folder on a radiator.
-fn word(status: &Status, radiator: &str) -> Option<String> {
+fn replica_state(status: &Status, radiator: &str) -> Option<String> {
     let volume = status.volumes.iter().find(|v| v.name == "notes")?;
     Some(volume.replicas.iter().find(|r| r.radiator == radiator)?.state.to_string())
 }
 
-fn wait_for_word(home: &RecordHome, radiator: &str, words: &str) -> Result<Status> {
-    let said = |s: &Status| word(s, radiator).is_some_and(|w| w.contains(words));
-    home.home.wait(60, &format!("`{words}` of {radiator}"), said)
+fn wait_for_replica_state(home: &RecordHome, radiator: &str, text: &str) -> Result<Status> {
+    let has_text = |s: &Status| replica_state(s, radiator).is_some_and(|w| w.contains(text));
+    home.home.wait(60, &format!("`{text}` of {radiator}"), has_text)
 }
 
-fn runs_on(home: &RecordHome, not: &[&str]) -> Result<String> {
-    let good = |s: &Status| s.runs_on("notes").is_some_and(|r| !not.contains(&r));
-    let status = home.home.wait(60, "notes to run", good)?;
+fn runs_on(home: &RecordHome, excluded: &[&str]) -> Result<String> {
+    let runs_elsewhere = |s: &Status| s.runs_on("notes").is_some_and(|r| !excluded.contains(&r));
+    let status = home.home.wait(60, "notes to run", runs_elsewhere)?;
     Ok(status.runs_on("notes").context("it runs")?.to_owned())
 }
 
@@ -61,7 +62,7 @@ fn runs_again(home: &RecordHome, service: &str, epoch: u64) -> Result<()> {
     Ok(())
 }
 
-/// Frozen, it would keep its locks on the server, and block its successor.
+/// A frozen service would keep its locks on the server, and block its successor.
 fn a_cut_kills_a_service_on_shared_storage(home: &RecordHome, active: &str) -> Result<()> {
     let status = home.home.wait(60, "notes to run", |s| s.runs_on("notes") == Some(active))?;
     let epoch = status.service("notes").context("it is declared")?.epoch;
@@ -86,9 +87,9 @@ fn a_folder_on_one_radiator_has_its_data_after_a_plug_was_pulled_and_is_nowhere_
     let volume = status.volumes.iter().find(|v| v.name == "plain").unwrap();
     assert_eq!(volume.replicas.len(), 1, "{volume:?}");
     let ballon = home.radiator("ballon").unwrap();
-    let served =
+    let is_volume_process =
         |words: &[String]| words.iter().any(|w| w == "volume-process") && words.iter().any(|w| w == "plain");
-    assert!(ballon.pids_where(served).is_empty(), "no process, no device");
+    assert!(ballon.pids_where(is_volume_process).is_empty(), "no process, no device");
 
     let to = format!("{}:7002", home.home.lab.floating());
     let writer = home.writer(&to, "line").unwrap();
@@ -97,6 +98,7 @@ fn a_folder_on_one_radiator_has_its_data_after_a_plug_was_pulled_and_is_nowhere_
     std::thread::sleep(Duration::from_secs(3));
     let status = home.home.status().unwrap().unwrap();
     assert!(status.service("plain").unwrap().epoch == epoch, "no other radiator has its data: {status:?}");
+
     ballon.power_on().unwrap();
     runs_again(home, "plain", epoch).unwrap();
     let delivered: DeliveryReport = writer.stop().unwrap();
@@ -115,23 +117,27 @@ fn volumes_that_are_folders_have_what_was_fsynced_after_a_plug_was_pulled() {
     for radiator in ["salon", "bureau"] {
         mount(&home, radiator).unwrap();
     }
+
     let plain = SERVICE.replace("notes:", "plain:").replace("7001", "7002");
     let services = format!("  notes:\n{SERVICE}  plain:\n{plain}    place: {{ only: [ ballon ] }}\n");
     home.declare_with(&services, &format!("{VOLUME}  plain: {{ replication: none }}\n")).unwrap();
+
     let first = runs_on(&home, &[]).unwrap();
-    wait_for_word(&home, &first, "active").unwrap();
+    wait_for_replica_state(&home, &first, "active").unwrap();
     // On a radiator without the mount no folder is created, and the service does not run there.
-    wait_for_word(&home, "ballon", "mount the shared file system here").unwrap();
+    wait_for_replica_state(&home, "ballon", "mount the shared file system here").unwrap();
     assert_ne!(first, "ballon");
 
     home.run_commands_away_from(&[&first]).unwrap();
     let to = format!("{}:7001", home.home.lab.floating());
     let writer = home.writer(&to, "note").unwrap();
     home.wait_for_lines(&to, "note", 50).unwrap();
+
     home.radiator(&first).unwrap().power_off().unwrap();
     let second = runs_on(&home, &[&first]).unwrap();
     assert_ne!(second, "ballon");
     home.wait_for_lines(&to, "note", 50).unwrap();
+
     let delivered: DeliveryReport = writer.stop().unwrap();
     let after = delivered.acknowledged.len();
     assert!(after > 50, "{after} lines were acknowledged");
@@ -140,14 +146,17 @@ fn volumes_that_are_folders_have_what_was_fsynced_after_a_plug_was_pulled() {
 
     // A restarted radiator has lost the mount, and reports that until a person mounts it again.
     home.radiator(&first).unwrap().power_on().unwrap();
-    wait_for_word(&home, &first, "mount the shared file system here").unwrap();
+    wait_for_replica_state(&home, &first, "mount the shared file system here").unwrap();
     mount(&home, &first).unwrap();
-    wait_for_word(&home, &first, "following").unwrap();
+    wait_for_replica_state(&home, &first, "following").unwrap();
+
     home.home.run_here(&["move", "notes", &first]).unwrap();
     assert_eq!(runs_on(&home, &[&second]).unwrap(), first);
     home.audit_at(&to, &delivered.acknowledged).unwrap();
+
     a_cut_kills_a_service_on_shared_storage(&home, &first).unwrap();
     home.audit_at(&to, &delivered.acknowledged).unwrap();
+
     home.run_commands_away_from(&["ballon"]).unwrap();
     a_folder_on_one_radiator_has_its_data_after_a_plug_was_pulled_and_is_nowhere_else(&home);
 }
@@ -167,6 +176,7 @@ fn a_volume_on_a_file_server_inherits_the_backups_of_the_home_and_is_restored() 
         "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nservices:\n  notes:\n{SERVICE}volumes:\n{VOLUME}"
     ))?;
     home.wait(60, "notes to run", |status| status.runs_on("notes").is_some())?;
+
     let file = "/run/shared/notes/list";
     let read = || shell(salon, "cat /run/shared/notes/list");
     shell(salon, &format!("echo bread >{file}"))?;

@@ -13,9 +13,9 @@ use thermidor_model::State;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome};
 use thermidor_tests::malformed_input;
 
-/// Silent connections to one port: more than it serves at once, if it has a limit.
-const SILENT: usize = 100;
-/// How much more memory a process may use because of invalid input, KiB.
+/// The number of silent connections to one port: more than it serves at once, if it has a limit.
+const SILENT_CONNECTIONS: usize = 100;
+/// How much more memory a process may use because of invalid input.
 const MEMORY_MAX_KIB: u64 = 160 << 10;
 
 fn state(home: &RecordHome) -> State {
@@ -32,7 +32,7 @@ fn forged(token: &str, part: usize, replacement: &str) -> String {
     format!("{body}/{}", &blake3::hash(body.as_bytes()).to_hex()[..8])
 }
 
-fn invited(home: &RecordHome, ttl: &str) -> String {
+fn invite(home: &RecordHome, ttl: &str) -> String {
     let printed = home.home.run_here(&["invite", "--ttl", ttl]).unwrap();
     printed.lines().next().unwrap().trim().to_owned()
 }
@@ -42,19 +42,20 @@ fn invalid_tokens_are_refused_with_the_reason_and_change_nothing() {
     let mut home = RecordHome::form_patient("tokens").unwrap();
     home.home.lab.add_witness("grenier").unwrap();
     home.home.lab.add_witness("cave").unwrap();
+
     let join = |home: &RecordHome, name: &str, token: &str| {
         let listen = home.home.listener(name).unwrap();
         let args = ["join", token, "--radiator", name, "--listen", &listen, "--witness"];
         home.home.expect_refusal_on(name, &args).unwrap()
     };
 
-    let used = invited(&home, "1h");
+    let used = invite(&home, "1h");
     let listen = home.home.listener("grenier").unwrap();
     let args = ["join", &used, "--radiator", "grenier", "--listen", &listen, "--witness"];
     home.home.run_on("grenier", &args).unwrap();
-    let good = invited(&home, "1h");
+    let good = invite(&home, "1h");
     // This one comes last, because an invitation makes the home forget those that have expired.
-    let expired = invited(&home, "1s");
+    let expired = invite(&home, "1s");
     std::thread::sleep(Duration::from_secs(2));
 
     let before = state(&home);
@@ -68,12 +69,13 @@ fn invalid_tokens_are_refused_with_the_reason_and_change_nothing() {
         ("let-me-in".to_owned(), "thermidor invite"),
     ];
     for (token, words) in &cases {
-        let said = join(&home, "cave", token);
-        assert!(said.contains(words), "`{words}` was expected: {said}");
-        assert!(!said.contains(good.split('/').nth(3).unwrap()), "the secret is not repeated: {said}");
+        let refusal = join(&home, "cave", token);
+        assert!(refusal.contains(words), "`{words}` was expected: {refusal}");
+        assert!(!refusal.contains(good.split('/').nth(3).unwrap()), "the secret is not repeated: {refusal}");
         let identity = home.radiator("cave").unwrap().paths().unwrap().data.join("identity");
         assert!(!identity.exists(), "a refused machine must not have an identity");
     }
+
     let after = state(&home);
     assert_eq!(before, after, "refused input changes nothing");
 
@@ -93,6 +95,7 @@ fn ports(radiator: &Radiator) -> Result<Vec<SocketAddr>> {
             ports.push(port.parse()?);
         }
     }
+
     ports.sort_unstable();
     ports.dedup();
     Ok(ports.into_iter().map(|port| SocketAddr::new(own, port)).collect())
@@ -108,7 +111,7 @@ fn sockets(radiator: &Radiator) -> Result<Vec<PathBuf>> {
     paths.map(|path| Ok(radiator.host_path(Path::new(path))?)).collect()
 }
 
-/// Peak memory of each of the radiators' processes, KiB.
+/// Returns the peak memory of each of the radiators' processes, in KiB.
 fn memory(home: &RecordHome) -> Result<BTreeMap<(String, u32), u64>> {
     let mut peaks = BTreeMap::new();
     for name in RADIATORS {
@@ -130,35 +133,36 @@ fn malformed_input_and_silent_connections_on_every_port_stop_nothing_and_cost_li
     let epoch = state(&home).services.values().map(|s| s.epoch).collect::<Vec<_>>();
     let before = memory(&home).unwrap();
     assert_eq!(before.len(), 12, "three processes and a volume's on each: {before:?}");
-    let assault = |home: &RecordHome| -> Result<()> {
-        for name in RADIATORS {
-            let radiator = home.radiator(name)?;
-            let addresses = ports(radiator)?;
-            let local = sockets(radiator)?;
-            println!("{name} listens at {addresses:?} and {local:?}");
-            ensure!(
-                [7000, 7470, 7471].iter().all(|port| addresses.iter().any(|at| at.port() == *port)),
-                "{addresses:?}"
-            );
-            ensure!(
-                addresses.len() >= 4 && local.len() == 3,
-                "a volume's port and three sockets: {addresses:?}, {local:?}"
-            );
-            let mut held = Vec::new();
-            for address in addresses {
-                held.extend(
-                    home.home
-                        .lab
-                        .as_client(|| malformed_input::open_silent_connections(address, SILENT))??,
+
+    let assault =
+        |home: &RecordHome| -> Result<()> {
+            for name in RADIATORS {
+                let radiator = home.radiator(name)?;
+                let addresses = ports(radiator)?;
+                let local = sockets(radiator)?;
+                println!("{name} listens at {addresses:?} and {local:?}");
+                ensure!(
+                    [7000, 7470, 7471].iter().all(|port| addresses.iter().any(|at| at.port() == *port)),
+                    "{addresses:?}"
                 );
-                home.home.lab.as_client(|| malformed_input::send_malformed(address))??;
+                ensure!(
+                    addresses.len() >= 4 && local.len() == 3,
+                    "a volume's port and three sockets: {addresses:?}, {local:?}"
+                );
+
+                let mut held = Vec::new();
+                for address in addresses {
+                    held.extend(home.home.lab.as_client(|| {
+                        malformed_input::open_silent_connections(address, SILENT_CONNECTIONS)
+                    })??);
+                    home.home.lab.as_client(|| malformed_input::send_malformed(address))??;
+                }
+                for path in &local {
+                    malformed_input::send_malformed_local(path)?;
+                }
             }
-            for path in &local {
-                malformed_input::send_malformed_local(path)?;
-            }
-        }
-        Ok(())
-    };
+            Ok(())
+        };
     home.audit_during(assault).unwrap();
 
     // No process has restarted or grown too much.
@@ -174,18 +178,20 @@ fn malformed_input_and_silent_connections_on_every_port_stop_nothing_and_cost_li
         "there is no failover"
     );
 
-    // Silent connections that use up all places must not block the command line or a new daemon.
+    // Silent connections that use up all permits must not block the command line or a new daemon.
     let radiator = home.radiator(RADIATORS[0]).unwrap();
     let mut held = Vec::new();
     for path in sockets(radiator).unwrap() {
-        held.extend(malformed_input::open_silent_local_connections(&path, SILENT).unwrap());
+        held.extend(malformed_input::open_silent_local_connections(&path, SILENT_CONNECTIONS).unwrap());
     }
     home.home.wait(60, "an answer", |_| true).unwrap();
+
     assert!(radiator.unit("run", |u| u.kill9()).unwrap());
-    let member = |s: &thermidor_lab::home::Status| {
+    let is_well = |s: &thermidor_lab::home::Status| {
         s.member(RADIATORS[0]).is_some_and(|m| m.state == RadiatorState::On && m.troubles.is_empty())
     };
-    home.home.wait(60, "its daemon to be well", member).unwrap();
+    home.home.wait(60, "its daemon to be well", is_well).unwrap();
+
     home.audit_during(|_| Ok(())).unwrap();
     drop(held);
 }

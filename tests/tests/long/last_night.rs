@@ -13,7 +13,7 @@ use thermidor_tests::homes::three_radiators::RADIATORS;
 
 const APP: &str = "diary";
 
-/// It numbers its starts in its volume, and crashes when it finds a file.
+/// Declares an app that numbers its starts in its volume, and crashes when it finds the file `crash`.
 fn declare(home: &Home, version: u32) -> Result<()> {
     let script = format!(
         "trap exit TERM; echo >>/data/starts; sync /data/starts; echo start $$(wc -l </data/starts) v{version}; \
@@ -22,6 +22,7 @@ fn declare(home: &Home, version: u32) -> Result<()> {
     let part = format!(
         "image: 'python:3.11-slim', restart: always, volumes: [ 'data:/data' ], command: [ sh, -c, '{script}' ]"
     );
+
     write_project_file(
         home,
         "diary/compose.yaml",
@@ -54,6 +55,7 @@ fn usage_is_shown(home: &Home) -> Result<()> {
         Ok(usage)
     })?;
     ensure!(usage["memory_bytes"].as_u64() > Some(100 << 10), "{usage}");
+
     let used =
         json(home, &["volume", "ls"])?["items"][0]["used_bytes"].as_u64().context("no use is known")?;
     ensure!((20..30).contains(&(used >> 20)), "{used} bytes");
@@ -70,18 +72,19 @@ fn a_burst_is_followed_whole_and_earlier_lines_can_be_asked_for(home: &Home) -> 
     let file = home.lab.dir().join("followed");
     let mut follow = salon.thermidor_command(&["logs", APP, "-f", "-n", "1"], 300)?;
     let mut reader = follow.stdout(File::create(&file)?).spawn()?;
-    let has = |count: usize| {
+    let wait_for_lines = |count: usize| {
         eventually("the followed lines", || {
-            let found = fs::read_to_string(&file)?.lines().count();
-            ensure!(found == count, "there are {found}");
+            let lines_seen = fs::read_to_string(&file)?.lines().count();
+            ensure!(lines_seen == count, "there are {lines_seen}");
             Ok(())
         })
     };
-    let followed = has(1).and_then(|()| {
+
+    let followed = wait_for_lines(1).and_then(|()| {
         std::thread::sleep(Duration::from_secs(3));
         let burst = Instant::now();
         in_part(home, APP, "web", "seq 20000 >/proc/1/fd/1")?;
-        has(20_001).map(|()| burst)
+        wait_for_lines(20_001).map(|()| burst)
     });
     reader.kill()?;
     reader.wait()?;
@@ -100,6 +103,7 @@ fn the_log_and_the_crashes_of_an_app_outlive_its_containers() -> Result<()> {
     move_app(&home, APP, "salon")?;
     let mut starts = wait_for_starts(&home, 0, 1)?;
 
+    // The log outlives a crash, an update and a move.
     in_part(&home, APP, "web", "touch /data/crash")?;
     starts = wait_for_starts(&home, starts, 1)?;
     declare(&home, 2)?;
@@ -118,8 +122,9 @@ fn the_log_and_the_crashes_of_an_app_outlive_its_containers() -> Result<()> {
     let bureau = radiator_of(&home, APP)?;
     bureau.power_off()?;
     eventually("the start after the failover", || {
-        let said = salon.thermidor(&["logs", APP], 60)?;
-        let [log, warnings] = [said.stdout, said.stderr].map(String::from_utf8_lossy_owned);
+        let printed = salon.thermidor(&["logs", APP], 60)?;
+        let log = String::from_utf8_lossy_owned(printed.stdout);
+        let warnings = String::from_utf8_lossy_owned(printed.stderr);
         ensure!(log.contains("start 1 ") && log.contains(&format!("start {} ", starts + 1)), "{log}");
         ensure!(warnings.contains("warning: no answer from bureau"), "{warnings}");
         Ok(())

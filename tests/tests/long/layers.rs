@@ -40,7 +40,7 @@ const SEEDED: &str = "services:
 volumes: { data: }
 ";
 
-/// Its parts write to their layers as the images of linuxserver.io, Python and nginx do.
+/// A project whose parts write to their layers as the images of linuxserver.io, Python and nginx do.
 const ORDINARY: &str = "services:
   s6:
     image: python:3.11-slim
@@ -81,21 +81,21 @@ fn seeded(home: &Home, app: &str) -> Result<String> {
     in_web(home, app, "echo $(cat /data/seeded)")
 }
 
-/// Waits until `status` has a problem with these words, and returns its sentences.
-fn problem_with(home: &Home, words: &str) -> Result<String> {
+/// Waits until `status` has a problem that contains `needle`, and returns its text.
+fn problem_with(home: &Home, needle: &str) -> Result<String> {
     let find = |status: &Status| {
-        status.radiators.iter().flat_map(|it| &it.troubles).find(|text| text.contains(words)).cloned()
+        status.radiators.iter().flat_map(|it| &it.troubles).find(|text| text.contains(needle)).cloned()
     };
-    find(&home.wait(APP_PATIENCE_S, words, |status| find(status).is_some())?).context("it has gone")
+    find(&home.wait(APP_PATIENCE_S, needle, |status| find(status).is_some())?).context("it has gone")
 }
 
-fn wait_for_no_problem_with(home: &Home, words: &str) -> Result<()> {
-    let troubles = |it: &Member| it.troubles.iter().any(|text| text.contains(words));
-    home.wait(APP_PATIENCE_S, &format!("the end of `{words}`"), |s| !s.radiators.iter().any(troubles))
+fn wait_for_no_problem_with(home: &Home, needle: &str) -> Result<()> {
+    let has_problem = |it: &Member| it.troubles.iter().any(|text| text.contains(needle));
+    home.wait(APP_PATIENCE_S, &format!("the end of `{needle}`"), |s| !s.radiators.iter().any(has_problem))
         .map(drop)
 }
 
-/// The first words between backticks that begin like this.
+/// Returns the first text between backticks that begins with `start`.
 fn quoted<'a>(text: &'a str, start: &str) -> Result<&'a str> {
     text.split('`').skip(1).step_by(2).find(|words| words.starts_with(start)).with_context(|| text.to_owned())
 }
@@ -110,6 +110,7 @@ fn a_move_repeats_no_job_and_brings_no_old_file_back() -> Result<()> {
     let home = form_patient_with_examples("layers-moves", &RADIATORS)?;
     write_project_file(&home, "notes/compose.yaml", SEEDED)?;
     declare(&home, &[("notes", "")], "")?;
+
     let first = radiator_of(&home, "notes")?;
     let second = RADIATORS.into_iter().find(|name| *name != first.name()).context("there are three")?;
     let settings = || in_web(&home, "notes", "cat /etc/app.conf 2>/dev/null || echo none");
@@ -127,12 +128,13 @@ fn a_move_repeats_no_job_and_brings_no_old_file_back() -> Result<()> {
     assert_eq!(settings()?, "none");
     let kept = format!("cat {}/layers/set-aside/notes/*/files/etc/app.conf", first.paths()?.data.display());
     assert_eq!(first.run("sh", &["-c", &kept])?.trim(), "version 1");
+
     move_app(&home, "notes", second)?;
     assert_eq!(settings()?, "none");
     assert_eq!(seeded(&home, "notes")?, "first");
     ensure!(prepared()? >= 4, "a job with a tmpfs runs at each start");
 
-    // Neither a stop nor a change of another part has it run, then or at the next move.
+    // Neither a stop nor a change of another part makes the seed run, then or at the next move.
     home.run_here(&["stop", "notes"])?;
     home.run_here(&["start", "notes"])?;
     let changed =
@@ -140,6 +142,7 @@ fn a_move_repeats_no_job_and_brings_no_old_file_back() -> Result<()> {
     write_project_file(&home, "notes/compose.yaml", &changed)?;
     declare(&home, &[("notes", "")], "")?;
     in_web(&home, "notes", "test $COLOUR = red")?;
+
     let active = radiator_of(&home, "notes")?.name();
     move_app(&home, "notes", if active == second { first.name() } else { second })?;
     assert_eq!(seeded(&home, "notes")?, "first");
@@ -188,6 +191,7 @@ volumes: { tally: { size: 64m } }
             Ok(active.name().to_owned())
         })
     };
+
     declare(home, &[("notes", "")], TASK)?;
     let first = has_run(1)?;
 
@@ -196,7 +200,7 @@ volumes: { tally: { size: 64m } }
         home.run_here(&["move", "task", second])?;
         home.wait(20, "the task to have moved", |s| ended_on(s).as_deref() == Some(second))
     })?;
-    // Long enough for a start that must not come.
+    // The wait is long enough for a start that must not come.
     std::thread::sleep(Duration::from_secs(5));
     assert_eq!(has_run(1)?, second);
 
@@ -214,6 +218,7 @@ fn data_outside_the_volumes_stays_until_it_has_one_and_outlives_a_failover() -> 
     let apps = [("wiki", ""), ("diary", ""), ("plain", "")];
     declare(&home, &apps, CACHE)?;
     set_cold(&home, "salon", true)?;
+
     for (app, _) in apps {
         move_app(&home, app, "salon")?;
     }
@@ -223,13 +228,14 @@ fn data_outside_the_volumes_stays_until_it_has_one_and_outlives_a_failover() -> 
 
     std::thread::sleep(SETTLING_TIME);
     in_web(&home, "diary", WRITE_ROW)?;
-    // A move does not wait for the periodic check to find it.
-    let said = home.expect_refusal_on("salon", &["move", "diary", "cave"])?;
-    ensure!(said.contains("/app/data/db"), "{said}");
+    // A move does not wait for the periodic check to find the data.
+    let refusal = home.expect_refusal_on("salon", &["move", "diary", "cave"])?;
+    ensure!(refusal.contains("/app/data/db"), "{refusal}");
     in_web(&home, "wiki", &format!("{WRITE_ROW}; echo mine > /etc/app.conf"))?;
     problem_with(&home, "diary stays on salon: /app/data/db of web is in no volume and no backup")?;
     problem_with(&home, "wiki stays on salon: /etc/app.conf")?;
 
+    // Only the app without such data follows the heat.
     set_cold(&home, "salon", false)?;
     set_cold(&home, "bureau", true)?;
     wait_until_on(&home, "plain", "bureau")?;
@@ -237,17 +243,18 @@ fn data_outside_the_volumes_stays_until_it_has_one_and_outlives_a_failover() -> 
     for (service, path) in [("wiki", "/app/data/db"), ("diary", "/app/data/db"), ("cache", "/data")] {
         let reason = &status.service(service).context("it is declared")?.reason;
         ensure!(reason.contains(&format!("stays on salon: it keeps data in {path}")), "{reason}");
-        let said = home.expect_refusal_on("salon", &["move", service, "cave"])?;
-        ensure!(said.contains(path) && said.contains("--yes"), "{said}");
+        let refusal = home.expect_refusal_on("salon", &["move", service, "cave"])?;
+        ensure!(refusal.contains(path) && refusal.contains("--yes"), "{refusal}");
     }
 
-    // It starts again where its data is, although only bureau wants heat.
+    // The wiki starts again where its data is, although only bureau wants heat.
     home.run_here(&["restart", "wiki"])?;
     assert_eq!(radiator_of(&home, "wiki")?.name(), "salon");
     follow_the_hints(&home)?;
     declare(&home, &apps, &CACHE.replace("'redis:7'", "'redis:7', disposable: [ /data ]"))?;
     in_web(&home, "wiki", "grep /etc/app.conf /proc/mounts")?;
     wait_for_no_problem_with(&home, "wiki ")?;
+
     for service in ["wiki", "cache"] {
         wait_until_on(&home, service, "bureau")?;
     }
@@ -279,6 +286,7 @@ fn a_failover_sets_the_files_aside(home: &Home) -> Result<()> {
     let salon = home.lab.radiator("salon")?;
     let before = seeded(home, "diary")?;
     wait_until_whole(home, "diary")?;
+
     salon.power_off()?;
     home.wait(APP_PATIENCE_S, "the failover", |s| s.runs_on("diary").is_some_and(|on| on != "salon"))?;
     assert_eq!(seeded(home, "diary")?, before);
@@ -287,6 +295,7 @@ fn a_failover_sets_the_files_aside(home: &Home) -> Result<()> {
     let problem = problem_with(home, "diary no longer has /app/data/db")?;
     move_app(home, "diary", "salon")?;
     in_web(home, "diary", "test ! -e /app/data/db")?;
+
     let (_, rest) = problem.split_once("see ").context("it names no folder")?;
     let file = format!("{}/db", rest.split(' ').next().context("it names no folder")?);
     home.run_on("salon", &["cp", "--archive", &file, "diary/web:/data/db"])?;

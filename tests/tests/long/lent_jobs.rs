@@ -19,6 +19,7 @@ fn a_friend_runs_a_job_under_gvisor_within_its_terms() -> Result<()> {
         );
         [vault, "  vault: { size: 64m }\n".into()]
     })?;
+
     home.lab.add("chalet")?.engine_ready()?;
     home.switch_to("chalet");
     home.init("alpes", "chalet", &[])?;
@@ -37,27 +38,29 @@ fn a_friend_runs_a_job_under_gvisor_within_its_terms() -> Result<()> {
     let chalet = home.lab.radiator("chalet")?;
     set_cold(&home, "chalet", true)?;
 
+    // Without gVisor the lender runs nothing.
     let private = home.run_job(&[], ":")?;
     let lan = format!("! timeout 5 bash -c 'echo >/dev/tcp/{}/25'", chalet.address());
     let first = home.run_job(
         &["--at", "alpes"],
         &format!("cat /proc/version >out/kernel; id -u >out/user; ! echo >/bin/x && {lan}"),
     )?;
-    let says = |words: &str| {
-        ensure!(String::from_utf8(chalet.thermidor(&["status"], 60)?.stdout)?.contains(words));
+    let status_contains = |text: &str| {
+        ensure!(String::from_utf8(chalet.thermidor(&["status"], 60)?.stdout)?.contains(text));
         Ok(())
     };
-    eventually("the refusal to lend", || says("Docker has no gVisor"))?;
+    eventually("the refusal to lend", || status_contains("Docker has no gVisor"))?;
     ensure!(home.job(&first)?.done == 0);
 
     let runtime = json!({ "runtimes": { "thermidor": { "path": pinned_program("runsc")?, "runtimeArgs": ["--network=none"] } } });
     let engine = chalet.pids_where(|words| words.first().is_some_and(|it| it == ENGINE))[0];
-    let words = fs::read_to_string(format!("/proc/{engine}/cmdline"))?;
-    let settings = words.split('\0').find(|word| word.ends_with("daemon.json")).unwrap_or_default();
+    let command_line = fs::read_to_string(format!("/proc/{engine}/cmdline"))?;
+    let settings = command_line.split('\0').find(|word| word.ends_with("daemon.json")).unwrap_or_default();
     chalet.run(
         "sh",
         &["-c", "echo \"$1\" >\"$0\"; kill -HUP $(cat /run/docker.pid)", settings, &runtime.to_string()],
     )?;
+
     home.wait_for_job(180, &first, "to be done", |line| line.done == 1)?;
     let result = salon.dir().join("result");
     home.run_here(&["job", "get", &first, &result.to_string_lossy()])?;
@@ -67,9 +70,10 @@ fn a_friend_runs_a_job_under_gvisor_within_its_terms() -> Result<()> {
             && fs::read(result.join("1/user"))? == b"5010\n"
     );
 
+    // Tasks that exceed the terms fail, and the lender's mail goes on.
     let address = (chalet.address(), 25).into();
     let too_large = home.run_here(&["job", "run", "small", "--at", "alpes", "--", "true"])?;
-    for (command, why) in [("cat /dev/zero >out/large", "disk is full"), ("tail /dev/zero", "memory")] {
+    for (command, reason) in [("cat /dev/zero >out/large", "disk is full"), ("tail /dev/zero", "memory")] {
         let job = home.run_job(&["--at", "alpes"], command)?;
         let is_served = || {
             GreetedClient { home: &home, service: "jobs", address, first_words: "" }
@@ -80,16 +84,18 @@ fn a_friend_runs_a_job_under_gvisor_within_its_terms() -> Result<()> {
             assert!(is_served(), "the lender's mail does not greet");
             line.failed == 1
         })?;
-        ensure!(line.failure.contains(why), "{line:?}");
+        ensure!(line.failure.contains(reason), "{line:?}");
     }
+
     home.run_on("chalet", &["status", "--check"])?;
     ensure!(
         home.job(&private)?.done == 0 && home.job(too_large.trim())?.waits_for.contains("1024 MiB of memory")
     );
 
+    // Both homes count the same energy.
     let energy = |radiator, pointer: &str| {
-        let said: Value = serde_json::from_str(&home.run_on(radiator, &["energy", "--json"])?)?;
-        anyhow::Ok(said.pointer(pointer).and_then(Value::as_f64).unwrap_or(0.0))
+        let report: Value = serde_json::from_str(&home.run_on(radiator, &["energy", "--json"])?)?;
+        anyhow::Ok(report.pointer(pointer).and_then(Value::as_f64).unwrap_or(0.0))
     };
     eventually("both accounts", || {
         let given = energy("chalet", "/friends/maison/given/wh")?;

@@ -19,29 +19,30 @@ const INDEX: &str = "  index: { size: 128m, replicas: 3, durability: 2 }\n";
 /// The page in the index.
 const PAGE: &str = "http://found.example/again";
 
-/// Fetches a page through the floating address; `None` while the service is moving.
+/// Fetches a page through the floating address. Returns `None` while the service is moving.
 fn get(home: &RecordHome, path: &str) -> Result<Option<String>> {
     let to = SocketAddr::new(home.home.lab.floating().into(), 8090);
-    let asked = || -> std::io::Result<String> {
+    let fetch = || -> std::io::Result<String> {
         let mut stream = TcpStream::connect_timeout(&to, Duration::from_secs(5))?;
         stream.set_read_timeout(Some(Duration::from_secs(15)))?;
         write!(stream, "GET {path} HTTP/1.0\r\nHost: home\r\n\r\n")?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        Ok(answer)
+        let mut response = String::new();
+        stream.read_to_string(&mut response)?;
+        Ok(response)
     };
-    let answer = home.home.lab.as_client(asked)?;
-    Ok(answer.ok().filter(|text| text.starts_with("HTTP/1.0 200")))
+
+    let response = home.home.lab.as_client(fetch)?;
+    Ok(response.ok().filter(|text| text.starts_with("HTTP/1.0 200")))
 }
 
 /// The number of pages in the index for a word; waits until the service answers.
-fn found(home: &RecordHome, word: &str) -> Result<usize> {
+fn count_results(home: &RecordHome, word: &str) -> Result<usize> {
     let path = format!("/yacysearch.json?query={word}");
-    let answer = until(Duration::from_secs(60), "the search page", || {
+    let response = until(Duration::from_secs(60), "the search page", || {
         // An error is normally temporary; if not, the test fails after a minute.
         Ok(get(home, &path).unwrap_or_default())
     })?;
-    Ok(answer.matches("\"link\"").count())
+    Ok(response.matches("\"link\"").count())
 }
 
 /// Runs a shell command in the stand-in, with the file of its index as `$0`.
@@ -64,14 +65,15 @@ fn yacy_is_moved_after_its_long_stop_and_fenced_without_one_and_finds_its_files_
     let status = home.home.wait(120, "the search engine", up).unwrap();
     let first = status.runs_on("search").unwrap().to_owned();
     let second = *RADIATORS.iter().find(|r| **r != first).unwrap();
-    assert_eq!(found(&home, "found.example").unwrap(), 0);
+
+    assert_eq!(count_results(&home, "found.example").unwrap(), 0);
     in_index(&home, &first, &format!("echo {PAGE} >>$0; sync $0")).unwrap();
-    assert_eq!(found(&home, "found.example").unwrap(), 1);
+    assert_eq!(count_results(&home, "found.example").unwrap(), 1);
 
     let moved = |home: &RecordHome| -> Result<()> {
         home.home.run_here(&["move", "search", second])?;
         home.home.wait(120, "the move", |s| s.runs_on("search") == Some(second))?;
-        ensure!(found(home, "found.example")? == 1, "the page is there after the move");
+        ensure!(count_results(home, "found.example")? == 1, "the page is there after the move");
         ensure!(lines(home, second, "stopped")? == 1, "its own request gave it more than 30 s to stop");
         Ok(())
     };
@@ -85,11 +87,12 @@ fn yacy_is_moved_after_its_long_stop_and_fenced_without_one_and_finds_its_files_
         let standin = |words: &[String]| words.iter().any(|word| word.contains("standin.py"));
         let radiator = home.radiator(second)?;
         let dead = || Ok(radiator.pids_where(standin).is_empty().then_some(()));
-        ensure!(found(home, "found.example")? == 1, "the page is there after the failover");
+        ensure!(count_results(home, "found.example")? == 1, "the page is there after the failover");
         home.home.lab.heal()?;
         Ok(until(Duration::from_secs(20), "the old instance to be killed", dead)?)
     };
     home.audit_during(fenced).unwrap();
+
     let now = home.home.wait(60, "the search engine", up).unwrap();
     let third = now.runs_on("search").context("it runs").unwrap();
     assert_ne!(third, second);

@@ -59,16 +59,16 @@ impl MailHome {
         finish(&mut self.home.lab.radiator(standby)?.thermidor_command(&args, 120)?, input)
     }
 
-    fn refuses(&self, command: &str, input: &str, words: &str) -> Result<()> {
+    fn expect_refusal(&self, command: &str, input: &str, reason: &str) -> Result<()> {
         let outcome = self.run(command, input);
-        ensure!(outcome.as_ref().is_err_and(|e| e.to_string().contains(words)), "{command}: {outcome:?}");
+        ensure!(outcome.as_ref().is_err_and(|e| e.to_string().contains(reason)), "{command}: {outcome:?}");
         Ok(())
     }
 
-    fn answers(&self, args: &[&str], wanted: &str) -> Result<()> {
+    fn expect_response(&self, args: &[&str], wanted: &str) -> Result<()> {
         let address = self.home.lab.floating().to_string();
-        let said = output(self.home.lab.client("python3").args(["-c", CLIENT, &address]).args(args))?;
-        ensure!(said.trim() == wanted, "{args:?}: {said}");
+        let printed = output(self.home.lab.client("python3").args(["-c", CLIENT, &address]).args(args))?;
+        ensure!(printed.trim() == wanted, "{args:?}: {printed}");
         Ok(())
     }
 
@@ -84,49 +84,50 @@ impl MailHome {
 
 fn the_only_account_is_locked_without_its_secret(mail: &MailHome) -> Result<()> {
     mail.run("secret set mail/marie", OTHER_PASSWORD)?;
-    mail.answers(&["marie", OTHER_PASSWORD], "OK")?;
-    mail.refuses("secret rm mail/marie", "", "can't log in")?;
+    mail.expect_response(&["marie", OTHER_PASSWORD], "OK")?;
+    mail.expect_refusal("secret rm mail/marie", "", "can't log in")?;
     mail.run("secret rm mail/marie --yes", "")?;
-    mail.answers(&["marie"], "250")?;
-    mail.answers(&["marie", OTHER_PASSWORD], "NO")
+    mail.expect_response(&["marie"], "250")?;
+    mail.expect_response(&["marie", OTHER_PASSWORD], "NO")
 }
 
 fn commands_are_in_force(mail: &MailHome) -> Result<()> {
     mail.run("mail account add lea", PASSWORD)?;
-    mail.answers(&["lea"], "250")?;
-    mail.answers(&["lea", PASSWORD], "OK")?;
+    mail.expect_response(&["lea"], "250")?;
+    mail.expect_response(&["lea", PASSWORD], "OK")?;
     mail.run("mail alias add office lea", "")?;
-    mail.answers(&["office"], "250")?;
+    mail.expect_response(&["office"], "250")?;
     mail.run("mail account password lea", OTHER_PASSWORD)?;
-    mail.answers(&["lea", OTHER_PASSWORD], "OK")?;
+    mail.expect_response(&["lea", OTHER_PASSWORD], "OK")?;
     mail.run("secret set mail/marie", PASSWORD)?;
-    mail.answers(&["marie", PASSWORD], "OK")?;
+    mail.expect_response(&["marie", PASSWORD], "OK")?;
     mail.edit("secret:mail/marie }", "secret:mail/marie, aliases: [ contact ] }")?;
-    mail.answers(&["contact"], "250")?;
+    mail.expect_response(&["contact"], "250")?;
 
-    mail.refuses("mail account add lea", PASSWORD, "exists already")?;
+    mail.expect_refusal("mail account add lea", PASSWORD, "exists already")?;
     mail.run("mail account rm lea", "")?;
-    mail.answers(&["lea"], "550")?;
-    mail.answers(&["lea", OTHER_PASSWORD], "NO")
+    mail.expect_response(&["lea"], "550")?;
+    mail.expect_response(&["lea", OTHER_PASSWORD], "NO")
 }
 
 fn mailboxes_stay_closed(mail: &MailHome) -> Result<()> {
-    mail.refuses("mail account add lea", PASSWORD, "account add lea --reopen")?;
+    mail.expect_refusal("mail account add lea", PASSWORD, "account add lea --reopen")?;
     mail.run("mail account add lea --reopen", PASSWORD)?;
-    mail.answers(&["lea"], "250")?;
-    mail.answers(&["office"], "550")?;
+    mail.expect_response(&["lea"], "250")?;
+    mail.expect_response(&["office"], "550")?;
 
     // As if an earlier release had removed Luc.
     let leave = ["exec", "thermidor.maison.mail", "mkdir", "/srv/mail/boxes/luc"];
     mail.home.lab.radiator(&mail.active)?.run("docker", &leave)?;
     mail.home.run_here(&["service", "restart", "mail"])?;
+
     let paths = mail.home.lab.radiator(RADIATORS[0])?.paths()?;
     let service = "mail".parse()?;
     until(Duration::from_secs(120), "the home to know that mailbox", || {
         let state = client::call(&paths, request::State);
         Ok(state.is_ok_and(|state| state.is_removed_mail_account(&service, "luc")).then_some(()))
     })?;
-    mail.refuses("mail account add luc", PASSWORD, "still has its mailbox")
+    mail.expect_refusal("mail account add luc", PASSWORD, "still has its mailbox")
 }
 
 fn energy_needs_the_watts(mail: &MailHome) -> Result<()> {
@@ -134,8 +135,8 @@ fn energy_needs_the_watts(mail: &MailHome) -> Result<()> {
     ensure!(report.contains("no energy was counted") && report.contains("`power:`"), "{report}");
     mail.edit("radiators:", &format!("radiators:\n  {}: {{ power: 25 }}", RADIATORS[0]))?;
     until(Duration::from_secs(120), "energy to be counted", || {
-        let said = mail.home.lab.radiator(RADIATORS[0])?.thermidor(&["energy"], 30)?;
-        Ok(String::from_utf8_lossy(&said.stdout).contains("kWh").then_some(()))
+        let printed = mail.home.lab.radiator(RADIATORS[0])?.thermidor(&["energy"], 30)?;
+        Ok(String::from_utf8_lossy(&printed.stdout).contains("kWh").then_some(()))
     })?;
     Ok(())
 }

@@ -11,11 +11,12 @@ use thermidor_tests::homes::mail_clients::{MAIL_SERVICE, MAIL_VOLUME, set_passwo
 
 const RADIATORS: [&str; 3] = ["salon", "bureau", "cave"];
 const HOST: &str = "mail.maison.example";
-const PATIENCE: Duration = Duration::from_secs(120);
 
-/// The root certificate as `thermidor web` gives it, once it is another than `old`.
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Returns the root certificate as `thermidor web` gives it, once it differs from `old`.
 fn root_after(home: &Home, old: &str) -> Result<String> {
-    let root = until(PATIENCE, "a root certificate", || {
+    let root = until(TIMEOUT, "a root certificate", || {
         let report = home.run_here(&["web", "-o", "json"]).ok();
         let report: Option<Value> = report.and_then(|text| serde_json::from_str(&text).ok());
         let pem = report.and_then(|report| Some(report["root"]["pem"].as_str()?.to_owned()));
@@ -25,7 +26,7 @@ fn root_after(home: &Home, old: &str) -> Result<String> {
 }
 
 /// The certificate that a client gets who trusts only this root. It is the same on each port, by name and by address.
-fn verified(home: &Home, root_pem: &str) -> Result<String> {
+fn verified_certificate(home: &Home, root_pem: &str) -> Result<String> {
     let root = home.lab.dir().join("root.pem");
     let floating = home.lab.floating().to_string();
     std::fs::write(&root, root_pem)?;
@@ -39,20 +40,21 @@ fn verified(home: &Home, root_pem: &str) -> Result<String> {
             let mut client = home.lab.client("timeout");
             client.args(["20", "openssl", "s_client", "-connect", &format!("{floating}:{port}")]);
             client.args(["-verify_return_error", "-CAfile"]).arg(&root).args(start).args(name);
-            let said =
+            let printed =
                 output(client.stdin(Stdio::null())).with_context(|| format!("port {port}, {name:?}"))?;
-            shown.push(said.split("-----").nth(2).context("it shows no certificate")?.to_owned());
+            shown.push(printed.split("-----").nth(2).context("it shows no certificate")?.to_owned());
         }
     }
+
     shown.dedup();
     ensure!(shown.len() == 1, "there are several certificates: {shown:?}");
     Ok(shown.remove(0))
 }
 
-fn verified_soon(home: &Home, root_pem: &str) -> Result<String> {
+fn wait_for_certificate(home: &Home, root_pem: &str) -> Result<String> {
     let mut failure = String::new();
-    let shown = until(PATIENCE, "a certificate that the root vouches for", || {
-        Ok(verified(home, root_pem).inspect_err(|why| failure = format!("{why:#}")).ok())
+    let shown = until(TIMEOUT, "a certificate that the root vouches for", || {
+        Ok(verified_certificate(home, root_pem).inspect_err(|error| failure = format!("{error:#}")).ok())
     });
     shown.context(failure)
 }
@@ -64,6 +66,7 @@ fn the_homes_root_vouches_for_one_certificate_on_every_radiator() -> Result<()> 
     let mut home = Home::new(lab, RADIATORS[0]);
     home.form()?;
     set_password(&home)?;
+
     let radiators = RADIATORS.map(|name| format!("  {name}: {{ heats: room, power: 250 }}\n")).concat();
     let floating = home.lab.floating();
     home.apply(&format!(
@@ -72,17 +75,18 @@ fn the_homes_root_vouches_for_one_certificate_on_every_radiator() -> Result<()> 
     let status = home.wait(180, "mail to have three copies and voters", |s| {
         s.runs_on("mail").is_some() && s.voters() == 3 && RADIATORS.iter().all(|name| s.in_sync(name))
     })?;
+
     let root = root_after(&home, "")?;
-    let pinned = verified_soon(&home, &root)?;
+    let pinned = wait_for_certificate(&home, &root)?;
 
     let active = status.runs_on("mail").context("mail runs nowhere")?;
     home.switch_to(RADIATORS.iter().find(|name| **name != active).context("no other radiator")?);
     home.lab.radiator(active)?.power_off()?;
     home.wait(120, "a failover", |s| s.runs_on("mail").is_some_and(|now| now != active))?;
-    ensure!(verified_soon(&home, &root)? == pinned, "the failover has changed the certificate");
+    ensure!(wait_for_certificate(&home, &root)? == pinned, "the failover has changed the certificate");
 
-    // The manual's step after a theft.
+    // The manual advises this step after a theft.
     home.run_here(&["secret", "rm", "web/authority"])?;
-    ensure!(verified_soon(&home, &root_after(&home, &root)?)? != pinned);
+    ensure!(wait_for_certificate(&home, &root_after(&home, &root)?)? != pinned);
     Ok(home.lab.ensure_no_panic()?)
 }

@@ -12,45 +12,51 @@ const LINE_DOWN: &str = "add table ip down; add chain ip down out { type filter 
                          add rule ip down out ip daddr 203.0.113.10 reject; \
                          add rule ip down through ip daddr 203.0.113.10 drop";
 
-/// alpes has one radiator, with mail for example.net and a vault.
-fn found_friend(it: &mut ProviderHome) -> Result<()> {
-    it.home.lab.add(FRIEND)?.engine_ready()?;
-    it.home.switch_to(FRIEND);
-    it.home.init("alpes", FRIEND, &[])?;
+/// Creates the home alpes, which has one radiator with mail for example.net and a vault.
+fn create_friend(provider: &mut ProviderHome) -> Result<()> {
+    provider.home.lab.add(FRIEND)?.engine_ready()?;
+    provider.home.switch_to(FRIEND);
+    provider.home.init("alpes", FRIEND, &[])?;
     let head = format!("home: alpes\nradiators: {{ {FRIEND}: {{ heats: room, power: 250 }} }}\n");
-    it.begin_file(&head, "  vault: { size: 128m }\n")?;
-    it.set_up("example.net", &["--address", "203.0.113.11"])?;
-    let address = it.home.lab.radiator(FRIEND)?.address();
+    provider.begin_file(&head, "  vault: { size: 128m }\n")?;
+    provider.set_up("example.net", &["--address", "203.0.113.11"])?;
+
+    let address = provider.home.lab.radiator(FRIEND)?.address();
     let vault = format!(
         "\nservices:\n  vault:\n    recipe: vault\n    settings: {{ addresses: [ \"{address}\" ], lend: 64m }}\n    \
          volumes: [ \"vault:/srv/vault\" ]\n"
     );
-    it.edit("\nservices:\n", &vault)?;
-    it.home.wait(120, "the vault to run", |s| s.runs_on("vault").is_some())?;
-    it.home.befriend(FRIEND, "salon", "maison")?;
-    it.add_setting("holds_for: [ maison ]")?;
-    it.home.switch_to("salon");
-    it.home.wait_for_friend(120, "salon", "alpes")?;
-    it.add_setting("held_by: [ alpes ]")
+    provider.edit("\nservices:\n", &vault)?;
+    provider.home.wait(120, "the vault to run", |s| s.runs_on("vault").is_some())?;
+
+    provider.home.befriend(FRIEND, "salon", "maison")?;
+    provider.add_setting("holds_for: [ maison ]")?;
+    provider.home.switch_to("salon");
+    provider.home.wait_for_friend(120, "salon", "alpes")?;
+    provider.add_setting("held_by: [ alpes ]")
 }
 
-fn in_friends_mail(it: &ProviderHome, script: &str) -> Result<String> {
-    Ok(it.home.lab.radiator(FRIEND)?.run("docker", &["exec", "thermidor.alpes.mail", "sh", "-ec", script])?)
+fn in_friends_mail(provider: &ProviderHome, script: &str) -> Result<String> {
+    Ok(provider
+        .home
+        .lab
+        .radiator(FRIEND)?
+        .run("docker", &["exec", "thermidor.alpes.mail", "sh", "-ec", script])?)
 }
 
-fn wait_for_held(it: &ProviderHome, count: usize) -> Result<()> {
+fn wait_for_held(provider: &ProviderHome, count: usize) -> Result<()> {
     eventually(&format!("{count} held messages"), || {
-        let files = in_friends_mail(it, "find /srv/mail/holding/for/maison -type f ! -name '.*'")?;
+        let files = in_friends_mail(provider, "find /srv/mail/holding/for/maison -type f ! -name '.*'")?;
         ensure!(files.lines().count() == count, "there are: {files}");
         Ok(())
     })
 }
 
-/// The text is in none of the friend's files, once its queue has let go of the message.
-fn is_sealed(it: &ProviderHome) -> Result<()> {
-    wait_for_held(it, 1)?;
+/// Checks that the text is in none of the friend's files, once its queue has let go of the message.
+fn ensure_sealed(provider: &ProviderHome) -> Result<()> {
+    wait_for_held(provider, 1)?;
     eventually("the text to be gone", || {
-        let files = in_friends_mail(it, "grep -rl 'while away' /srv/mail || [ $? = 1 ]")?;
+        let files = in_friends_mail(provider, "grep -rl 'while away' /srv/mail || [ $? = 1 ]")?;
         ensure!(files.is_empty(), "it can be read in {files}");
         Ok(())
     })
@@ -58,26 +64,29 @@ fn is_sealed(it: &ProviderHome) -> Result<()> {
 
 #[test]
 fn a_friend_holds_mail_while_the_home_is_off_the_net() -> Result<()> {
-    let mut it = ProviderHome::form("holding", None)?;
-    it.set_up("example.org", &[])?;
-    found_friend(&mut it).inspect_err(|_| it.print_logs())?;
-    let router = |rules: &str| output(it.home.lab.client("nft").arg(rules));
-    let mut steps = TestSteps::of(&it);
+    let mut provider = ProviderHome::form("holding", None)?;
+    provider.set_up("example.org", &[])?;
+    create_friend(&mut provider).inspect_err(|_| provider.print_logs())?;
+    let router = |rules: &str| output(provider.home.lab.client("nft").arg(rules));
+
+    let mut steps = TestSteps::of(&provider);
     steps.take("the second MX record", || {
         eventually("the friend's name", || {
             ensure!(
-                it.run(&["mail", "dns", "--write"], "")?.contains("mail.example.net"),
+                provider.run(&["mail", "dns", "--write"], "")?.contains("mail.example.net"),
                 "no record has it"
             );
             Ok(())
         })
     });
-    steps.take("the friend is ready", || it.client("evening.py", &["friend_is_ready"]));
+    steps.take("the friend is ready", || provider.client("evening.py", &["friend_is_ready"]));
+
     router(LINE_DOWN)?;
-    steps.take("a message", || it.client("evening.py", &["send_by_mx", "while away"]));
-    steps.take("it is sealed", || is_sealed(&it));
+    steps.take("a message", || provider.client("evening.py", &["send_by_mx", "while away"]));
+    steps.take("it is sealed", || ensure_sealed(&provider));
+
     router("delete table ip down")?;
-    steps.take("the hand-over", || wait_for_held(&it, 0));
-    steps.take("it has arrived", || it.client("evening.py", &["is_there", "while away"]));
+    steps.take("the hand-over", || wait_for_held(&provider, 0));
+    steps.take("it has arrived", || provider.client("evening.py", &["is_there", "while away"]));
     steps.end()
 }

@@ -1,8 +1,8 @@
-//! `auto_update`: a standby builds the image of mail or of the web server again, all radiators take that one at night, and
-//! a broken one is taken back without losing mail.
+//! `auto_update`: a standby builds the image of mail or of the web server again, all radiators take that one at
+//! night, and a broken one is taken back without losing mail.
 //!
-//! The lab reaches no archive of Debian. So its mirror's base image has the service's packages already, and an `apt-get`
-//! that only gives one of them another version.
+//! The lab reaches no archive of Debian. So its mirror's base image has the service's packages already, and an
+//! `apt-get` that only gives one of them another version.
 
 use anyhow::{Context, Result, ensure};
 use jiff::{Timestamp, ToSpan, ZonedDateTime};
@@ -28,8 +28,8 @@ use thermidor_tests::image_registry::{ImageRegistry, stdout};
 
 const RADIATORS: [&str; 3] = ["salon", "bureau", "cave"];
 
-/// Longer than the radiators' pause between two looks at their clocks.
-const ONE_LOOK: Duration = Duration::from_secs(6);
+/// Longer than the interval at which the radiators check their clocks.
+const CLOCK_POLL_WAIT: Duration = Duration::from_secs(6);
 
 /// Mail is still accepted and delivered, but nobody can read it.
 const BREAK_IMAP: &str = "ln -sf /bin/false /usr/lib/dovecot/imap";
@@ -52,10 +52,12 @@ impl UpdatingHome {
         let options = Options { own_clocks: true, ..thermidor_tests::options(&home_images())? };
         let lab = Lab::new(&format!("{name}-update-{}", std::process::id()), &RADIATORS, options)?;
         lab.engines_ready()?;
+
         let mirror = ImageRegistry::default();
         for radiator in lab.radiators() {
             mirror.serve_as_mirror(radiator)?;
         }
+
         let first = lab.radiator(RADIATORS[0])?;
         first.run("docker", &["create", "--name", "files", &image.reference()])?;
         let files = stdout(first.command("docker")?.args(["export", "files"]))?;
@@ -69,6 +71,7 @@ impl UpdatingHome {
         home.apply(&format!(
             "home: maison\naddress: {address}/24\nradiators:\n{radiators}services:\n{declared}"
         ))?;
+
         Ok(Self {
             home,
             service: ServiceName::new(name).unwrap(),
@@ -93,10 +96,10 @@ impl UpdatingHome {
         self.state().updates.get(&self.service).map(|update| update.stage)
     }
 
-    fn wait(&self, limit_s: u64, what: &str, is_so: impl Fn() -> bool) -> Result<()> {
-        let waited = until(Duration::from_secs(limit_s), what, || {
+    fn wait(&self, timeout_s: u64, what: &str, condition: impl Fn() -> bool) -> Result<()> {
+        let waited = until(Duration::from_secs(timeout_s), what, || {
             std::thread::sleep(Duration::from_millis(500));
-            Ok(is_so().then_some(()))
+            Ok(condition().then_some(()))
         });
         waited.with_context(|| format!("{:#?}\n{:?}", self.state().events, self.home.status()))
     }
@@ -111,7 +114,7 @@ impl UpdatingHome {
         Ok(())
     }
 
-    /// For each radiator the id of an image, or of a container's image.
+    /// Returns for each radiator the id of an image, or of a container's image.
     fn ids(&self, field: &str, name: &str) -> [Option<String>; 3] {
         RADIATORS.map(|radiator| {
             self.home.lab.radiator(radiator).unwrap().run("docker", &["inspect", "-f", field, name]).ok()
@@ -134,6 +137,7 @@ impl UpdatingHome {
              [ \"$1\" = install ] || exit 0\ncase $* in *python3-dnspython) exit 0; esac\n{more}\n\
              sed -i '/^Package: {package}$/,/^$/s/^Version: .*/&.{suffix}/' /var/lib/dpkg/status"
         );
+
         let root = tempfile::tempdir()?;
         let programs = root.path().join("usr/local/sbin");
         std::fs::create_dir_all(&programs)?;
@@ -141,6 +145,7 @@ impl UpdatingHome {
             std::fs::write(programs.join(name), format!("#!/bin/sh -e\n{text}\n"))?;
             std::fs::set_permissions(programs.join(name), std::fs::Permissions::from_mode(0o755))?;
         }
+
         let layer = stdout(
             Command::new("tar").args(["-c", "--mode=755", "-f", "-", "usr"]).current_dir(root.path()),
         )?;
@@ -153,22 +158,24 @@ impl UpdatingHome {
         let status = self.home.wait(180, "the service to run on all replicas", |s| {
             s.runs_on(self.service.as_str()).is_some() && RADIATORS.iter().all(|name| s.in_sync(name))
         })?;
+
         let before = self.record().begun_ms;
         let stage = self.stage();
         for minutes in (8 * 60..16 * 60).step_by(20) {
             self.set_clocks(day, minutes)?;
-            std::thread::sleep(ONE_LOOK);
+            std::thread::sleep(CLOCK_POLL_WAIT);
             if self.record().begun_ms != before {
                 break;
             }
         }
+
         self.wait(300, "a build", || {
             let record = self.record();
             record.begun_ms != before && !record.is_building
         })?;
         let prepared = self.record().prepared.with_context(|| format!("{:#?}", self.state().events))?;
         ensure!(Vec::from_iter(prepared.packages.keys()) == [self.package], "{prepared:?}");
-        std::thread::sleep(ONE_LOOK);
+        std::thread::sleep(CLOCK_POLL_WAIT);
         ensure!(self.stage() == stage, "an update has begun by day");
 
         let image = self.image.clone().at_version(Some(prepared.change.new)).reference();
@@ -181,7 +188,8 @@ impl UpdatingHome {
         Ok(built[0].1.clone())
     }
 
-    /// In the night after that day. No radiator can build now, so the image must come from the one that has.
+    /// Tries the image in the night after `day`. No radiator can build now, so the image must come from the one
+    /// that has built it.
     fn try_at_night(&self, day: i32, id: &str) -> Result<()> {
         self.mirror.withdraw();
         self.set_clocks(day + 1, 3 * 60 + 10)?;
@@ -201,6 +209,7 @@ fn a_standbys_image_is_taken_by_all_and_a_broken_one_is_taken_back_while_the_mai
     let service = MAIL_SERVICE.replace("settings: { ", "settings: { auto_update: true, probe_every: 5s, ");
     let declared = format!("{service}volumes:\n  mail: {{ size: 256m, replicas: 3 }}\n");
     let updating = UpdatingHome::form("mail", mail_image(), "postfix", &declared)?;
+
     updating.publish("good", "")?;
     let good = updating.build_on(9)?;
     updating.try_at_night(9, &good)?;
@@ -211,6 +220,7 @@ fn a_standbys_image_is_taken_by_all_and_a_broken_one_is_taken_back_while_the_mai
     updating.try_at_night(18, &bad)?;
     let clients = MailClients::start_sender(&updating.home.lab)?;
     ensure!(updating.stage() == Some(UpdateStage::Trying), "the broken image has accepted no mail");
+
     updating.wait_for_end(UpdateEnd::WentBack)?;
     updating.wait_until_all_have(&good)?;
     updating.home.wait(120, "mail to run again", |s| s.runs_on("mail").is_some())?;
@@ -219,14 +229,14 @@ fn a_standbys_image_is_taken_by_all_and_a_broken_one_is_taken_back_while_the_mai
 
     ensure!(updating.record().failed.contains_key("postfix"), "{:?}", updating.record());
     let events = updating.state().events;
-    let is_told = events.iter().any(|event| {
+    let is_reported = events.iter().any(|event| {
         event.fact.weight() == Weight::Mail && Wording::of(&event.fact).text.contains("with all its mail")
     });
-    ensure!(is_told, "{events:#?}");
+    ensure!(is_reported, "{events:#?}");
     Ok(())
 }
 
-/// It has no site: containers keep the real time, so a certificate would have expired by the radiators' clocks.
+/// The home has no site: containers keep the real time, so a certificate would have expired by the radiators' clocks.
 #[test]
 fn the_web_server_gets_newer_packages_at_night_without_a_setting() -> Result<()> {
     let updating = UpdatingHome::form("web", web_image(), "caddy", "  web: { recipe: web }\n")?;

@@ -11,15 +11,15 @@ use thermidor_tests::setting;
 /// Moves and pulled plugs in turn, evenly spread over the messages.
 const FAULTS: usize = 8;
 const DISK_MIB: u64 = 4096;
-const SEND_MAX_S: u64 = 2400;
+const SEND_TIMEOUT_S: u64 = 2400;
 
-/// 0 before the first one.
+/// Returns the number of messages that have been accepted so far.
 fn accepted(home: &ProviderHome) -> usize {
     let count = output(home.home.lab.client("cat").arg("/run/internet/accepted"));
     count.ok().and_then(|count| count.parse().ok()).unwrap_or_default()
 }
 
-fn fault(home: &ProviderHome, number: usize) -> Result<()> {
+fn cause_fault(home: &ProviderHome, number: usize) -> Result<()> {
     std::thread::scope(|scope| {
         // The fault may break this run off. The next one must go on from there.
         scope.spawn(|| {
@@ -51,17 +51,20 @@ fn no_message_is_lost_doubled_or_changed() -> Result<()> {
     home.client("evening.py", &["signs", "the first one"])?;
 
     let mut steps = TestSteps::of(home);
-    let mut send = home.client_command("many.py", &["send", &seed, &count.to_string()], SEND_MAX_S);
+    let mut send = home.client_command("many.py", &["send", &seed, &count.to_string()], SEND_TIMEOUT_S);
     std::thread::scope(|scope| {
         let sender = scope.spawn(|| finish(&mut send, ""));
         for number in 1..=FAULTS {
             while !sender.is_finished() && accepted(home) < count * number / (FAULTS + 1) {
                 std::thread::sleep(Duration::from_millis(500));
             }
-            steps.take(&format!("fault {number}, after {} messages", accepted(home)), || fault(home, number));
+            steps.take(&format!("fault {number}, after {} messages", accepted(home)), || {
+                cause_fault(home, number)
+            });
         }
         steps.take("the last messages", || sender.join().map_err(|_| anyhow!("the sender panicked"))?);
     });
+
     steps.take("their delivery", || wait_for_empty_queue(home));
     steps.take("isync", || home.client("many.py", &["fetch"]));
     steps.take("the comparison", || home.client("many.py", &["compare", &seed]));

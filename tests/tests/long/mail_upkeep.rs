@@ -1,4 +1,5 @@
-//! What a home does for its mail as months pass: it renews the certificate, checks each night and changes the DKIM keys.
+//! What a home does for its mail as months pass: it renews the certificate, checks each night and changes the DKIM
+//! keys.
 
 use anyhow::{Context, Result, ensure};
 use std::cell::Cell;
@@ -17,8 +18,10 @@ use thermidor_tests::homes::three_radiators::RADIATORS;
 const HOUR_S: i64 = 3_600;
 const DAY_S: i64 = 24 * HOUR_S;
 const DMARC: &str = "_dmarc";
-/// The exit code.
+
+/// The exit code of a command that lacks a quorum.
 const NO_QUORUM: i32 = 3;
+
 const OLD_PROVIDER: &str = "old.example.com";
 
 /// Caddy keeps this computer's time, and its ACME server has no setting for a certificate's life.
@@ -40,16 +43,16 @@ impl AgeingHome {
         self.state()?.mail.values().next().cloned().context("mail has no records")
     }
 
-    fn wait(&self, what: &str, is_so: impl Fn(&MailRecords) -> bool) -> Result<MailRecords> {
+    fn wait(&self, what: &str, condition: impl Fn(&MailRecords) -> bool) -> Result<MailRecords> {
         eventually(what, || {
             let records = self.records()?;
-            ensure!(is_so(&records), "{:?}\n{:?}", records.dkim, records.checks);
+            ensure!(condition(&records), "{:?}\n{:?}", records.dkim, records.checks);
             Ok(records)
         })
     }
 
     /// The daemons' timers do not follow the wall clock, but a change of the state wakes them.
-    fn pass(&self, span_s: i64) -> Result<()> {
+    fn advance_clocks(&self, span_s: i64) -> Result<()> {
         self.ahead_s.set(self.ahead_s.get() + span_s);
         self.provider.set_clocks(self.ahead_s.get())?;
         self.provider.home.set_secret("test/clock", &self.ahead_s.get().to_string())
@@ -86,6 +89,7 @@ impl AgeingHome {
         let elsewhere =
             RADIATORS.into_iter().find(|name| *name != web.name()).context("no other radiator")?;
         move_app(home, MAIL, elsewhere)?;
+
         web.run("docker", &["exec", "thermidor.maison.web", "sh", "-ec", END_CERTIFICATE])?;
         home.run_here(&["service", "restart", "web"])?;
         ensure!(self.certificate_after(&serial)?.1 == key, "it has another key, so it was not renewed");
@@ -94,8 +98,8 @@ impl AgeingHome {
 
     fn old_tlsa_record(&self) -> Result<()> {
         self.edit_zone("zone-set", &["_25._tcp.mail", "1", "TLSA", "3", "1", "1", "00ff"])?;
-        let said = self.provider.home.expect_refusal_on(RADIATORS[0], &["mail", "check"])?;
-        ensure!(said.contains("DANE"), "{said}");
+        let printed = self.provider.home.expect_refusal_on(RADIATORS[0], &["mail", "check"])?;
+        ensure!(printed.contains("DANE"), "{printed}");
         self.edit_zone("zone-unset", &["_25._tcp.mail", "TLSA"])?;
         self.provider.run(&["mail", "check"], "").map(drop)
     }
@@ -104,6 +108,7 @@ impl AgeingHome {
         let home = &self.provider.home;
         let stolen = RADIATORS[2];
         let (serial, key) = self.certificate_after("")?;
+
         home.lab.radiator(stolen)?.power_off()?;
         let run_elsewhere = [MAIL, "web"];
         // A member is silent only in a home that has a leader, which `leave` needs.
@@ -111,37 +116,41 @@ impl AgeingHome {
             status.member(stolen).is_some_and(|member| member.state == RadiatorState::Silent)
                 && run_elsewhere.iter().all(|service| status.runs_on(service).is_some_and(|on| on != stolen))
         })?;
+
         home.run_here(&["leave", stolen, "--stolen"])?;
         ensure!(self.certificate_after(&serial)?.1 != key, "the certificate has the stolen key");
         self.change_of_keys(HOUR_S)
     }
 
-    /// From the successor's records to the deletion of the old ones, which stay for `kept_s`.
+    /// Follows a change of keys, from the successor's records to the deletion of the old ones, which stay for
+    /// `kept_s`.
     fn change_of_keys(&self, kept_s: i64) -> Result<()> {
         let is_seen =
             |records: &MailRecords| records.dkim.next.as_ref().is_some_and(|key| key.seen_ms.is_some());
         let keys = self.wait("the records of a new DKIM key", is_seen)?.dkim;
         let old = keys.signing.context("no key signs")?.public;
         let new = keys.next.context("no new key")?.public;
+
         self.provider.client("evening.py", &["signs_with", &old.name])?;
-        self.pass(HOUR_S + 60)?;
+        self.advance_clocks(HOUR_S + 60)?;
         self.wait("the new key to sign", |now| {
             now.dkim.signing.as_ref().is_some_and(|key| key.public == new)
         })?;
         self.provider.client("evening.py", &["signs_with", &new.name])?;
+
         let published = || self.has_text(&format!("{}._domainkey", old.record().selector));
         ensure!(published()?, "the old records are deleted too early");
-        self.pass(kept_s + 60)?;
+        self.advance_clocks(kept_s + 60)?;
         eventually("the old records to go", || {
             ensure!(!published()?, "{:?}", self.records()?.dkim);
             Ok(())
         })
     }
 
-    /// Lets a night's checks run, and waits until the household has heard of the fault, or of its end.
+    /// Lets a night's checks run, and waits until the household is notified of the fault, or of its end.
     fn night(&self, fault: &ProblemId, is_there: bool) -> Result<()> {
         let checked_ms = self.records()?.checks.checked_ms;
-        self.pass(DAY_S)?;
+        self.advance_clocks(DAY_S)?;
         self.wait("the night's checks", |now| now.checks.checked_ms > checked_ms)?;
         eventually("the household to hear of the night's checks", || {
             let state = self.state()?;
@@ -154,6 +163,7 @@ impl AgeingHome {
         let subject = ProblemSubject::Service { name: MAIL.into() };
         let aspect = Some(format!("record/{DMARC}.example.org/TXT"));
         let fault = ProblemId { code: ProblemCode::MailRecords, subject, aspect };
+
         self.provider.run(&["mail", "check"], "")?;
         self.edit_zone("zone-unset", &[DMARC, "TXT"])?;
         let first = self.state()?.next_event;
@@ -191,10 +201,11 @@ impl AgeingHome {
     fn import_until_mx_has_turned(&self) -> Result<()> {
         self.edit_zone("zone-unset", &["example.org.", "MX"])?;
         self.edit_zone("zone-set", &["example.org.", "1", "MX", "10", &format!("{OLD_PROVIDER}.")])?;
-        let said = self.provider.run(&["mail", "dns", "--write"], "")?;
-        ensure!(said.contains("--turn-mx"), "the MX record does not wait: {said}");
+        let printed = self.provider.run(&["mail", "dns", "--write"], "")?;
+        ensure!(printed.contains("--turn-mx"), "the MX record does not wait: {printed}");
         self.provider.import_from(OLD_PROVIDER)?;
-        self.pass(5 * DAY_S)?;
+
+        self.advance_clocks(5 * DAY_S)?;
         let job = self.import_after_message(1)?;
         ensure!(job.progress.mx_turned_ms.is_none() && job.ended.is_none(), "before the turn: {job:#?}");
 
@@ -202,7 +213,7 @@ impl AgeingHome {
         let job = self.import_after_message(2)?;
         ensure!(job.progress.mx_turned_ms.is_some() && job.ended.is_none(), "after the turn: {job:#?}");
 
-        self.pass(4 * DAY_S + 60)?;
+        self.advance_clocks(4 * DAY_S + 60)?;
         let job = self.import_after_message(3)?;
         let end = ImportEnd { reason: ImportEndReason::MxTurned, was_behind: false };
         ensure!(job.ended == Some(end), "four days after the turn: {job:#?}");
@@ -212,7 +223,7 @@ impl AgeingHome {
 
     fn quarter(&self) -> Result<()> {
         ensure!(self.records()?.dkim.next.is_none(), "there is a new key before its time");
-        self.pass(90 * DAY_S)?;
+        self.advance_clocks(90 * DAY_S)?;
         self.change_of_keys(7 * DAY_S)
     }
 
@@ -222,19 +233,21 @@ impl AgeingHome {
         let status = home.wait(30, "one voter", |status| status.voters() == 1)?;
         let votes = status.member(RADIATORS[0]).is_some_and(|member| member.votes);
         let (voter, alone) = if votes { (RADIATORS[0], RADIATORS[1]) } else { (RADIATORS[1], RADIATORS[0]) };
+
         self.edit_zone("zone-unset", &[DMARC, "TXT"])?;
         home.lab.radiator(voter)?.power_off()?;
         let ended = home.lab.radiator(alone)?.thermidor(&["mail", "dns", "--write"], 60)?;
-        let said = String::from_utf8_lossy(&ended.stderr);
-        // The second, if it does not know yet that the voter is unreachable.
+
+        let printed = String::from_utf8_lossy(&ended.stderr);
+        // The second reason is given if the radiator does not know yet that the voter is unreachable.
         let reasons = [
             format!("the home has no majority: no answer from {voter},"),
             "no record was written: ".to_owned(),
         ];
         ensure!(
             ended.status.code() == Some(NO_QUORUM)
-                && reasons.iter().any(|reason| said.contains(reason.as_str())),
-            "it was not refused for want of a quorum: {}: {said}",
+                && reasons.iter().any(|reason| printed.contains(reason.as_str())),
+            "it was not refused for want of a quorum: {}: {printed}",
             ended.status
         );
         ensure!(!self.has_text(DMARC)?, "it has written a record");
@@ -244,22 +257,23 @@ impl AgeingHome {
 
 #[test]
 fn certificate_checks_and_keys_are_kept_up() -> Result<()> {
-    let it = AgeingHome { provider: ProviderHome::form_with_clocks("upkeep")?, ahead_s: Cell::new(0) };
-    let provider = &it.provider;
+    let ageing = AgeingHome { provider: ProviderHome::form_with_clocks("upkeep")?, ahead_s: Cell::new(0) };
+    let provider = &ageing.provider;
     let mut steps = TestSteps::of(provider);
     let without = ["--without", "spam-filter,pages,calendars,auto-update"];
-    // Each needs those before it.
+
+    // Each step needs the steps before it.
     let all: [(&str, &dyn Fn() -> Result<()>); 9] = [
         ("mail setup", &|| provider.set_up("example.org", &without).map(drop)),
-        ("a renewal", &|| it.renewal()),
-        ("an old TLSA record", &|| it.old_tlsa_record()),
-        ("a theft", &|| it.theft()),
+        ("a renewal", &|| ageing.renewal()),
+        ("an old TLSA record", &|| ageing.old_tlsa_record()),
+        ("a theft", &|| ageing.theft()),
         // By the radiators' clocks, what the ACME server issues from now on has ended.
         ("the home's own certificate", &|| provider.edit("certificate: acme", "certificate: home")),
-        ("three nights", &|| it.nights()),
-        ("an import until the MX has turned", &|| it.import_until_mx_has_turned()),
-        ("a quarter", &|| it.quarter()),
-        ("a radiator alone", &|| it.radiator_alone()),
+        ("three nights", &|| ageing.nights()),
+        ("an import until the MX has turned", &|| ageing.import_until_mx_has_turned()),
+        ("a quarter", &|| ageing.quarter()),
+        ("a radiator alone", &|| ageing.radiator_alone()),
     ];
     for (name, step) in all {
         if !steps.take(name, step) {

@@ -27,6 +27,7 @@ impl Registry {
                 format!("version: 0.1\n{storage}\nhttp: {{ addr: \"127.0.0.1:5000\" }}\n"),
             )?;
         }
+
         let mut command = radiator.command(&pinned_program("docker-registry")?.to_string_lossy())?;
         Ok(Self(command.arg("serve").arg(config).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?))
     }
@@ -60,10 +61,10 @@ fn service(image: &str, more: &str) -> String {
     )
 }
 
-fn status_says(home: &Home, words: &str) -> Result<String> {
-    eventually(&format!("status to say `{words}`"), || {
+fn wait_for_status(home: &Home, text: &str) -> Result<String> {
+    eventually(&format!("status to say `{text}`"), || {
         let screen = String::from_utf8(home.lab.radiator("salon")?.thermidor(&["status"], 60)?.stdout)?;
-        ensure!(screen.split_whitespace().collect::<Vec<_>>().join(" ").contains(words), "{screen}");
+        ensure!(screen.split_whitespace().collect::<Vec<_>>().join(" ").contains(text), "{screen}");
         Ok(screen)
     })
 }
@@ -78,6 +79,7 @@ fn a_home_of_both_image_stores_shares_its_images_and_counts_only_standbys_that_c
     }
     let home = Home::new(lab, "salon");
     home.form_with(&["--slow=3"])?;
+
     let start = |radiator| Registry::start(&home, radiator);
     let _registries = home.lab.radiators().iter().map(start).collect::<Result<Vec<_>>>()?;
     ensure!(shell(&home, "bureau", "docker info")?.contains("io.containerd.snapshotter"));
@@ -88,7 +90,7 @@ fn a_home_of_both_image_stores_shares_its_images_and_counts_only_standbys_that_c
     an_image_of_another_processor_makes_no_standby(&home)?;
 
     home.lab.radiator("cave")?.run("nft", &["flush ruleset"])?;
-    status_says(&home, "cave: containers can't reach the internet").map(drop)
+    wait_for_status(&home, "cave: containers can't reach the internet").map(drop)
 }
 
 fn one_image_in_two_stores_is_no_problem(home: &Home) -> Result<()> {
@@ -98,6 +100,7 @@ fn one_image_in_two_stores_is_no_problem(home: &Home) -> Result<()> {
     );
     shell(home, "salon", &pack)?;
     NEWER.iter().try_for_each(|name| shell(home, name, "docker load <mine.tar").map(drop))?;
+
     let id = |name| shell(home, name, "docker images --quiet mine:1");
     ensure!(id("salon")? != id("bureau")?);
     declare(home, &service("mine:1", ""))?;
@@ -105,11 +108,13 @@ fn one_image_in_two_stores_is_no_problem(home: &Home) -> Result<()> {
         let find = "docker inspect thermidor.maison.mine";
         home.lab.radiators().iter().try_for_each(|radiator| shell(home, radiator.name(), find).map(drop))
     })?;
+
     std::thread::sleep(std::time::Duration::from_secs(5));
-    status_says(home, ANY_MAY_FAIL).map(drop)
+    wait_for_status(home, ANY_MAY_FAIL).map(drop)
 }
 
-/// containerd downloads no layer that it has unpacked already. Docker 28 then can neither describe nor export the image.
+/// containerd downloads no layer that it has unpacked already. Docker 28 then can neither describe nor export the
+/// image.
 fn an_image_whose_base_was_unpacked_before_runs_and_is_updated(home: &Home) -> Result<()> {
     let publish = |edition: u8| {
         let dockerfile = format!("FROM mine:1\nRUN echo {edition} >/edition\nVOLUME /notes");
@@ -119,6 +124,7 @@ fn an_image_whose_base_was_unpacked_before_runs_and_is_updated(home: &Home) -> R
         shell(home, "salon", &script)?;
         shell(home, "bureau", &format!("docker pull {NOTES}"))
     };
+
     publish(1)?;
     let part = format!("{{ image: \"{NOTES}\", command: [ sleep, infinity ], stop_grace_period: 1s }}");
     write_project_file(home, "notes/compose.yaml", &format!("services:\n  web: {part}\n"))?;
@@ -126,6 +132,7 @@ fn an_image_whose_base_was_unpacked_before_runs_and_is_updated(home: &Home) -> R
         home,
         &format!("{}apps:\n  notes: {{ compose: ./apps/notes, size: 64m }}\n", service("mine:1", "")),
     )?;
+
     let docker_exec =
         |script: &str| shell(home, "bureau", &format!("docker exec thermidor.maison.notes.web {script}"));
     move_app(home, "notes", "bureau")?;
@@ -135,9 +142,11 @@ fn an_image_whose_base_was_unpacked_before_runs_and_is_updated(home: &Home) -> R
     let updated =
         home.lab.radiator("salon")?.thermidor(&["update", "notes", "--yes", "--wait", "5s"], 600)?;
     ensure!(updated.status.success(), "{updated:?}");
+
     let data = home.lab.radiator("bureau")?.paths()?.data;
     let set_aside = format!("cat {}/layers/set-aside/notes/*/files/etc/own", data.display());
     assert_eq!(shell(home, "bureau", &set_aside)?.trim(), "own", "the update has replaced its container");
+
     move_app(home, "notes", "salon")?;
     assert_eq!(
         in_part(home, "notes", "web", "cat /edition /notes/first")?,
@@ -147,7 +156,8 @@ fn an_image_whose_base_was_unpacked_before_runs_and_is_updated(home: &Home) -> R
     Ok(())
 }
 
-/// Gives bureau a usual image with this name. The others get one of these files that is labelled for another processor.
+/// Gives bureau a usual image with this name. The others get one of these files that is labelled for another
+/// processor.
 fn load_with_another_label(home: &Home, image: &str, files: &str) -> Result<()> {
     shell(home, "bureau", &format!("docker import small.tar {image}"))?;
     // Debian 12's Docker can't import for another platform.
@@ -182,14 +192,15 @@ fn an_image_of_another_processor_makes_no_standby(home: &Home) -> Result<()> {
     shell(home, "salon", pack)?;
     load_with_another_label(home, "mine:2", "mips.tar")?;
     declare(home, &service("mine:2", ""))?;
+
     let runs_on_bureau = |s: &Status| s.runs_on("mine") == Some("bureau");
-    status_says(home, "the image mine:2 is for mips64le")?;
-    // Where it runs, it goes on with its previous image until it is moved.
+    wait_for_status(home, "the image mine:2 is for mips64le")?;
+    // Where the service runs, it goes on with its previous image until it is moved.
     eventually("the service to run where it can", || home.run_here(&["move", "mine", "bureau"]))?;
     home.wait(120, "the service to run on bureau", runs_on_bureau)?;
-    let screen = status_says(home, "no standby is ready to run mine")?;
+    let screen = wait_for_status(home, "no standby is ready to run mine")?;
     ensure!(!screen.contains(ANY_MAY_FAIL), "{screen}");
 
     declare(home, &service("mine:2", ", place: { never: [ salon, cave ] }"))?;
-    status_says(home, "✓ maison: mine is running").map(drop)
+    wait_for_status(home, "✓ maison: mine is running").map(drop)
 }

@@ -14,7 +14,7 @@ fn mail_goes_on_with_its_old_image_while_the_new_one_is_missing_or_broken() -> R
     upgrade_without_mirror("new-image", &thermidor_tests::program("thermidor")?, &home_images(), &["run"])
 }
 
-/// Two builds of it have different ids.
+/// A Dockerfile of which two builds have different ids.
 const SITE: &str =
     "FROM thermidor/record:1\nRUN cp /proc/sys/kernel/random/uuid /id\nCMD [\"sleep\", \"infinity\"]\n";
 const ENDLESS: &str = "FROM thermidor/record:1\nRUN sleep 3000\n";
@@ -31,9 +31,9 @@ fn a_built_image_is_handed_on_and_a_service_that_is_down_waits_for_no_other_buil
         home.declare(&services)
     };
     let inspect = |home: &RecordHome, radiator: &str, field: &str| -> Result<String> {
-        let said =
+        let printed =
             home.radiator(radiator)?.run("docker", &["inspect", "-f", field, "thermidor.maison.site"])?;
-        Ok(said.trim().to_owned())
+        Ok(printed.trim().to_owned())
     };
 
     declare(&home, "site", SITE)?;
@@ -53,6 +53,7 @@ fn a_built_image_is_handed_on_and_a_service_that_is_down_waits_for_no_other_buil
             && reason.contains("being downloaded or built")
             && RADIATORS.iter().all(|name| reason.contains(name))
     })?;
+
     let active = status.runs_on("site").context("the site runs")?;
     for standby in RADIATORS.into_iter().filter(|name| *name != active) {
         // The name goes first, or the daemon would create the container again at once.
@@ -66,7 +67,7 @@ fn a_built_image_is_handed_on_and_a_service_that_is_down_waits_for_no_other_buil
 
     home.run_commands_away_from(&[active])?;
     home.radiator(active)?.power_off()?;
-    // Less than a radiator waits for another one's build.
+    // The timeout is less than a radiator waits for another one's build.
     home.home.wait(400, "the site to run elsewhere", |s| s.runs_on("site").is_some_and(|on| on != active))?;
     Ok(())
 }
@@ -76,6 +77,7 @@ fn a_service_that_has_never_run_keeps_no_radiator_from_going_off() -> Result<()>
     let mut home = RecordHome::form("never-ran")?;
     let service = "  late:\n    image: thermidor/late:1\n    volumes: [ \"late:/data\" ]\n";
     home.declare_with(service, "  late: { size: 64m, replicas: 3 }\n")?;
+
     let first_radiator = |status: &Status| {
         let volume = status.volumes.iter().find(|it| it.name == "late" && it.replicas.len() == 3)?;
         volume.replicas.iter().find(|it| it.in_sync).map(|it| it.radiator.clone())
@@ -85,6 +87,7 @@ fn a_service_that_has_never_run_keeps_no_radiator_from_going_off() -> Result<()>
 
     home.run_commands_away_from(&[&first])?;
     home.home.run_here(&["off", &first, "--power-off", "--yes", "--no-wait"])?;
+
     for name in RADIATORS {
         home.radiator(name)?.run("docker", &["tag", "thermidor/record:1", "thermidor/late:1"])?;
     }

@@ -55,6 +55,7 @@ fn commands_reach_an_app_from_another_radiator_and_end_with_its_lease() -> Resul
         SEAT,
     );
     home.form_with(&["--slow=3"])?;
+
     write_project_file(&home, "notes/compose.yaml", COMPOSE)?;
     write_project_file(
         &home,
@@ -63,31 +64,37 @@ fn commands_reach_an_app_from_another_radiator_and_end_with_its_lease() -> Resul
     )?;
     write_project_file(&home, "notes/result", "done\n")?;
     declare_apps(&home, &[APP])?;
+
     eventually("the advice to use `run`", || {
-        let said =
+        let printed =
             home.expect_refusal_on(radiator_of(&home, "notes")?.name(), &["exec", "notes/web", "true"])?;
-        ensure!(said.contains("thermidor run notes/web"), "{said}");
+        ensure!(printed.contains("thermidor run notes/web"), "{printed}");
         Ok(())
     })?;
     shell(&home, "echo open | $T run --rm notes/web sh -c 'getent hosts db && cat > /data/key'")?;
+
     away_from_seat(&home)?;
     for verb in ["exec", "run"] {
         streams_and_codes_arrive(&home, verb)?;
     }
     assert_eq!(shell(&home, "echo typed | $T run notes/cli")?, "done\ntyped");
+
     let labels = r#"{{index .Config.Labels "com.docker.compose.project"}} {{index .Config.Labels "com.docker.compose.service"}}"#;
-    let said = radiator_of(&home, "notes")?
+    let printed = radiator_of(&home, "notes")?
         .run("docker", &["inspect", "-f", labels, &container_of("notes", "db")])?;
-    assert_eq!(said.trim(), "notes db");
+    assert_eq!(printed.trim(), "notes db");
     shell(&home, "$T exec notes/web getent hosts notes-db-1 notes_db_1 db.notes_default")?;
+
     a_variable_restarts_only_its_part(&home)?;
     one_part_stops_and_restarts(&home)?;
     an_export_right_after_a_stop_has_the_last_write(&home)?;
     a_stopped_app_starts_only_dependencies(&home)?;
     no_command_is_left_behind(&home)?;
+
     let seeded =
         eventually("the job's file", || shell(&home, "$T run --no-deps notes/web cat /data/seeded"))?;
     assert_eq!(seeded, "red", "no move, change or restart repeats a job under `once:`");
+
     a_job_that_outlives_its_daemon_runs_once(&home)?;
     a_part_that_cant_be_created_ends_the_wait(&home)
 }
@@ -110,12 +117,14 @@ volumes: { data: }
     eventually("the new app", || {
         declare_apps(home, &[APP, "slow: { compose: ./apps/slow, size: 64m, once: seed }"])
     })?;
+
     // The app does not count as running yet, so only the engine reaches the job.
     let job = container_of("slow", "seed");
     let active = eventually("the job to run", || {
         let runs_job = |radiator: &&Radiator| radiator.run("docker", &["exec", &job, "true"]).is_ok();
         home.lab.radiators().iter().find(runs_job).context("no engine runs it")
     })?;
+
     ensure!(active.unit("run", |unit| unit.kill9())?, "the daemon did not run");
     active.run("docker", &["exec", &job, "touch", "/data/go"])?;
     eventually("the job's record", || {
@@ -124,6 +133,7 @@ volumes: { data: }
         Ok(radiator_of(home, "slow")?
             .run("sh", &["-c", "ls \"$0\" | grep seed", &records.to_string_lossy()])?)
     })?;
+
     shell(home, "$T restart slow")?;
     assert_eq!(eventually("the app", || shell(home, "$T exec slow/web cat /data/seeded"))?, "once");
     Ok(())
@@ -138,8 +148,9 @@ fn a_part_that_cant_be_created_ends_the_wait(home: &Home) -> Result<()> {
     eventually("the new app", || {
         declare_apps(home, &[APP, "broken: { compose: ./apps/broken, size: 64m }"])
     })?;
-    let said = shell(home, "! $T run --no-deps broken/web true 2>&1")?;
-    ensure!(said.to_lowercase().contains("no command specified"), "{said}");
+
+    let printed = shell(home, "! $T run --no-deps broken/web true 2>&1")?;
+    ensure!(printed.to_lowercase().contains("no command specified"), "{printed}");
     Ok(())
 }
 
@@ -176,6 +187,7 @@ fn streams_and_codes_arrive(home: &Home, verb: &str) -> Result<()> {
     ] {
         assert_eq!(shell(home, &script)?, expected, "{script}");
     }
+
     let typed = r#"until [ "$(stty size)" = "31 97" ]; do sleep 0.1; done; exit 9"#;
     let script =
         format!("echo '{typed}' | script -qec 'stty rows 31 cols 97; {web} sh' /dev/null >&2; echo $?");
@@ -191,6 +203,7 @@ fn one_part_stops_and_restarts(home: &Home) -> Result<()> {
     let db = started("db")?;
     shell(home, "$T stop notes/web")?;
     eventually("the stop to show", || shell(home, "$T status | grep 'web is stopped'"))?;
+
     for verb in ["start", "restart"] {
         let before = started("web")?;
         shell(home, &format!("$T {verb} notes/web"))?;
@@ -232,8 +245,9 @@ fn a_stopped_app_starts_only_dependencies(home: &Home) -> Result<()> {
     assert!(
         home.expect_refusal_on(SEAT, &["exec", "notes/web", "true"])?.contains("thermidor run notes/web")
     );
+
     for (options, expected) in [(&[][..], &["db"][..]), (&["--no-deps"], &[])] {
-        let mut command = begin(home, options)?;
+        let mut command = start_command(home, options)?;
         let mut running = containers(home.lab.radiators(), "--all=false")?;
         running.retain(|name| !name.contains("-run-"));
         assert_eq!(running, Vec::from_iter(expected.iter().map(|part| container_of("notes", part))));
@@ -241,6 +255,7 @@ fn a_stopped_app_starts_only_dependencies(home: &Home) -> Result<()> {
         assert!(command.wait()?.success());
         stopped()?;
     }
+
     shell(home, "$T run notes/web sh -c 'echo stopped > /data/key' && $T start notes")?;
     away_from_seat(home)?;
     assert_eq!(shell(home, "$T exec notes/web cat /data/key")?, "stopped");
@@ -248,7 +263,7 @@ fn a_stopped_app_starts_only_dependencies(home: &Home) -> Result<()> {
 }
 
 /// Starts a command that succeeds at the end of its input, and at SIGTERM.
-fn begin(home: &Home, options: &[&str]) -> Result<Child> {
+fn start_command(home: &Home, options: &[&str]) -> Result<Child> {
     let mut command =
         home.lab.radiator(SEAT)?.command(&thermidor_tests::program("thermidor")?.to_string_lossy())?;
     command.arg("run").args(options).args([
@@ -257,6 +272,7 @@ fn begin(home: &Home, options: &[&str]) -> Result<Child> {
         "-c",
         "trap 'exit 0' TERM; echo begun; read line; true",
     ]);
+
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     let line = BufReader::new(child.stdout.as_mut().context("its output")?).lines().next().transpose()?;
     ensure!(line.as_deref() == Some("begun"), "{line:?}");
@@ -277,7 +293,7 @@ fn containers<'a>(radiators: impl IntoIterator<Item = &'a Radiator>, option: &st
 }
 
 fn no_command_is_left_behind(home: &Home) -> Result<()> {
-    let none = |option| {
+    let wait_for_no_command = |option| {
         eventually("the command's end", || {
             let names = containers(home.lab.radiators(), option)?;
             ensure!(!names.iter().any(|name| name.contains("-run-")), "{names:?}");
@@ -287,20 +303,22 @@ fn no_command_is_left_behind(home: &Home) -> Result<()> {
     let fails = |mut command: Child| {
         eventually("its exit", || command.try_wait()?.context("it runs")).map(|it| !it.success())
     };
-    let command = begin(home, &[])?;
+
+    let command = start_command(home, &[])?;
     move_app(home, "notes", "cave")?;
     assert!(fails(command)?, "an interrupted command is no success");
-    none("--all")?;
+    wait_for_no_command("--all")?;
 
-    // Only the guard can end it now.
-    let command = begin(home, &[])?;
+    // Only the guard can end this command.
+    let command = start_command(home, &[])?;
     let active = radiator_of(home, "notes")?;
     ensure!(active.unit("run", |daemon| daemon.signal(rustix::process::Signal::STOP))?);
     home.lab.cut_all(active.name())?;
     home.wait(120, "a failover", |s| s.runs_on("notes").is_some_and(|on| on != active.name()))?;
+
     home.lab.heal()?;
-    none("--all=false")?;
+    wait_for_no_command("--all=false")?;
     assert!(fails(command)?);
     active.unit("run", |daemon| daemon.kill9())?;
-    none("--all")
+    wait_for_no_command("--all")
 }

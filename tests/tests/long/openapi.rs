@@ -24,18 +24,20 @@ fn schemathesis_finds_no_server_error_and_no_answer_that_differs_from_the_docume
     let program =
         output(&mut Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/schemathesis"))).unwrap();
     let RecordHome { home, .. } = RecordHome::form("openapi").unwrap();
-    let made = page_command(&home, &["token", "schemathesis", "--role", "admin"]).unwrap();
+    let created = page_command(&home, &["token", "schemathesis", "--role", "admin"]).unwrap();
+
     let settings = home.lab.dir().join("schemathesis.toml");
     std::fs::write(&settings, SETTINGS).unwrap();
     let document =
         format!("https://{}:{PORT}/api/v1/openapi.json", home.lab.radiator("bureau").unwrap().address());
+
     let mut run = home.lab.client("env");
     run.arg("-C")
         .arg(home.lab.dir())
         .args(["no_proxy=*", program.trim(), "--config-file"])
         .arg(settings)
         .args(["run", &document]);
-    run.args(["-H", &format!("Authorization: Bearer {}", made["token"].as_str().unwrap())]);
+    run.args(["-H", &format!("Authorization: Bearer {}", created["token"].as_str().unwrap())]);
     run.args([
         "--tls-verify",
         "false",
@@ -46,12 +48,13 @@ fn schemathesis_finds_no_server_error_and_no_answer_that_differs_from_the_docume
         "--wait-for-schema",
         "30",
     ]);
-    // Slower than the page's limit, which would otherwise be all that is tested.
+    // The rate is below the page's limit, which would otherwise be all that is tested.
     run.args(["--phases", "coverage,fuzzing", "--max-examples", "10", "--seed", "1", "--rate-limit", "4/s"]);
     let done = run
         .args(["--request-timeout", "60", "--suppress-health-check", "all", "--no-color"])
         .output()
         .unwrap();
+
     let report = String::from_utf8_lossy(&done.stdout);
     println!("{report}{}", String::from_utf8_lossy(&done.stderr));
     assert!(done.status.success() && report.contains("Tested: 20"));

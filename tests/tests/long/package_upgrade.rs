@@ -18,16 +18,16 @@ fn ensure_runs(home: &PackagedHome, version: &str) -> Result<()> {
 
 fn a_program_that_does_not_start_stops_nothing(home: &PackagedHome) -> Result<()> {
     let processes = home.processes();
-    let (done, text) = home.upgrade(&[&home.package("broken")])?;
-    ensure!(!done && text.contains("its program does not start"), "{text}");
+    let (has_succeeded, text) = home.upgrade(&[&home.package("broken")])?;
+    ensure!(!has_succeeded && text.contains("its program does not start"), "{text}");
     ensure!(text.matches("sending the package").count() == 1, "{text}");
     ensure!(home.processes() == processes, "a process was restarted");
     Ok(())
 }
 
 fn all_go_back_from_a_daemon_that_fails_on_trial(home: &PackagedHome) -> Result<()> {
-    let (done, text) = home.upgrade(&[&home.package("sick")])?;
-    ensure!(!done && text.contains("it did not come up on"), "{text}");
+    let (has_succeeded, text) = home.upgrade(&[&home.package("sick")])?;
+    ensure!(!has_succeeded && text.contains("it did not come up on"), "{text}");
     ensure_runs(home, "1.0")
 }
 
@@ -40,24 +40,24 @@ fn apt_on_one_machine_restarts_nothing(home: &PackagedHome) -> Result<()> {
 }
 
 fn the_command_switches_the_whole_home(home: &PackagedHome) -> Result<()> {
-    // As after a power cut during another run of apt.
+    // This file is what a power cut during another run of apt leaves.
     home.home.lab.radiators()[0].run("touch", &["/var/lib/dpkg/updates/0000"])?;
-    let (done, text) = home.upgrade(&[&home.package("2")])?;
-    ensure!(done && text.matches("sending the package").count() == 2, "{text}");
+    let (has_succeeded, text) = home.upgrade(&[&home.package("2")])?;
+    ensure!(has_succeeded && text.matches("sending the package").count() == 2, "{text}");
     ensure_runs(home, "2.0")?;
 
-    let (done, text) = home.upgrade(&[&home.package("2")])?;
-    ensure!(done && text.matches("up to date").count() == 3, "{text}");
-    let (done, text) = home.upgrade(&[&home.package("1")])?;
-    ensure!(!done && text.contains("which is newer than 1.0; nothing was changed"), "{text}");
+    let (has_succeeded, text) = home.upgrade(&[&home.package("2")])?;
+    ensure!(has_succeeded && text.matches("up to date").count() == 3, "{text}");
+    let (has_succeeded, text) = home.upgrade(&[&home.package("1")])?;
+    ensure!(!has_succeeded && text.contains("which is newer than 1.0; nothing was changed"), "{text}");
     Ok(())
 }
 
 fn a_radiator_that_was_off_is_upgraded_by_the_others(home: &PackagedHome) -> Result<()> {
     home.home.run_here(&["off", "ballon", "--power-off", "--yes"])?;
     home.home.lab.radiator("ballon")?.power_off()?;
-    let (done, text) = home.upgrade(&[&home.package("3")])?;
-    ensure!(done && text.contains("Every member but ballon runs version 3.0"), "{text}");
+    let (has_succeeded, text) = home.upgrade(&[&home.package("3")])?;
+    ensure!(has_succeeded && text.contains("Every member but ballon runs version 3.0"), "{text}");
 
     home.power_on("ballon")?;
     home.wait_for_phase("ballon", |phase| !phase.is_over())?;
@@ -83,9 +83,10 @@ fn a_home_switches_as_a_whole_or_not_at_all() -> Result<()> {
     ensure!(clients.messages > 20, "{clients:?}");
 
     home.under_mail(|| a_radiator_that_was_off_is_upgraded_by_the_others(&home))?;
+
     let events = home.home.run_here(&["events"])?;
-    for told in ["version 1.5 failed on", "version 1.7 failed on", "ballon was upgraded to version 3.0"] {
-        ensure!(events.contains(told), "{events}");
+    for expected in ["version 1.5 failed on", "version 1.7 failed on", "ballon was upgraded to version 3.0"] {
+        ensure!(events.contains(expected), "{events}");
     }
     Ok(())
 }
@@ -100,6 +101,7 @@ fn add_stopped_apps(home: &PackagedHome) -> Result<()> {
     )?;
     let app = "{ compose: ./apps/two, size: 64m }";
     home.home.apply(&format!("{}apps:\n  wiki: {app}\n  shop: {app}\n", home.yaml()))?;
+
     for app in ["wiki", "shop"] {
         eventually("the app to run", || in_part(&home.home, app, "search", "true"))?;
     }
@@ -114,11 +116,11 @@ fn force_leaves_a_held_witness_behind_and_what_a_person_has_stopped_stays_so() -
     add_stopped_apps(&home)?;
     home.apt_mark(WITNESS, "hold")?;
 
-    let (done, text) = home.upgrade(&[&home.package("2")])?;
-    ensure!(!done && text.contains("because of router; nothing was changed"), "{text}");
+    let (has_succeeded, text) = home.upgrade(&[&home.package("2")])?;
+    ensure!(!has_succeeded && text.contains("because of router; nothing was changed"), "{text}");
     home.under_mail(|| {
-        let (done, text) = home.upgrade(&[&home.package("2"), "--force"])?;
-        ensure!(done && text.contains("Every member but router runs version 2.0"), "{text}");
+        let (has_succeeded, text) = home.upgrade(&[&home.package("2"), "--force"])?;
+        ensure!(has_succeeded && text.contains("Every member but router runs version 2.0"), "{text}");
         home.wait_until_whole()
     })?;
     ensure!(home.versions()? == ["2.0", "2.0", "2.0", "1.0"], "{:?}", home.versions());

@@ -41,6 +41,7 @@ fn home_with_deleted_mail() -> Result<Home> {
         "home: maison\naddress: {address}/24\nradiators: {{ salon: {{ heats: room, power: 50 }} }}\n\
          services:\n{MAIL_SERVICE}volumes:\n{MAIL_VOLUME}"
     ))?;
+
     ["deleted", "kept"].into_iter().try_for_each(|subject| deliver(&home, subject, "\\Seen"))?;
     UsbDisk::formatted(&home, "usb", "ext4")?.plug(salon, MOUNTED)?;
     expect(add_backup(salon, &[MOUNTED], "")?, true, "mail at disk: done")?;
@@ -66,13 +67,16 @@ fn an_admin_looks_after_mail_notifications_and_backups_without_a_shell() -> Resu
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()?;
-    let mut said = BufReader::new(local.stdout.take().context("it has no output")?).lines();
-    said.next().context("the server on the radiator has not started")??;
+    let mut server_lines = BufReader::new(local.stdout.take().context("it has no output")?).lines();
+    server_lines.next().context("the server on the radiator has not started")??;
 
     run_script(&home, "admin");
 
     // Waiting closes its input.
-    ensure!(local.wait()?.success() && said.next().is_none(), "the page has called the radiator itself");
+    ensure!(
+        local.wait()?.success() && server_lines.next().is_none(),
+        "the page has called the radiator itself"
+    );
     expect(typed(salon, &["backup", "run", "notes"], "")?, true, "notes at disk: done")?;
     check_with_restic(salon, &write_words(&home)?, MOUNTED, &format!("{MOUNTED}/thermidor/notes"))
 }

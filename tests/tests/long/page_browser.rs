@@ -51,6 +51,7 @@ fn heated_home(test: &str, more_services: &str) -> Result<Home> {
     home.form()?;
     home.set_secret("mail/marie", "a password of marie")?;
     home.set_secret("mail/paul", "a password of paul")?;
+
     let radiators = ROOMS.map(|(name, celsius)| {
         format!(
             "  {name}:\n    heats: room\n    power: 50\n    sensor: {{ command: [echo, \"{celsius}\"] }}\n    \
@@ -63,6 +64,7 @@ fn heated_home(test: &str, more_services: &str) -> Result<Home> {
     home.apply(&format!(
         "home: maison\naddress: {address}/24\nstores: apps/store\nradiators:\n{radiators}services:{TALKER}{more_services}"
     ))?;
+
     home.wait(120, "a service and the floating address", |status| {
         status.runs_on("talker").is_some() && status.address_holder().is_some() && status.voters() == 3
     })?;
@@ -88,8 +90,8 @@ fn cut_power_of(home: &Home, service: &str) -> Result<()> {
     Ok(home.lab.radiator(status.runs_on(service).context("it runs nowhere")?)?.power_off()?)
 }
 
-/// A request is a verb and its arguments.
-fn answer(home: &Home, request: &str) -> Result<String> {
+/// Handles a script's request, which is a verb and its arguments.
+fn handle(home: &Home, request: &str) -> Result<String> {
     let words: Vec<String> = serde_json::from_str(request)?;
     match Vec::from_iter(words.iter().map(String::as_str))[..] {
         ["thermidor", radiator, ref arguments @ ..] => {
@@ -114,14 +116,16 @@ pub(super) fn run_script(home: &Home, name: &str) {
     node.env("PICTURES", concat!(env!("CARGO_TARGET_TMPDIR"), "/page"));
     let mut node =
         node.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::inherit()).spawn().unwrap();
-    let mut answers = node.stdin.take().unwrap();
+
+    let mut responses = node.stdin.take().unwrap();
     for request in BufReader::new(node.stdout.take().unwrap()).lines() {
-        let answer: Value = match answer(home, &request.unwrap()) {
+        let response: Value = match handle(home, &request.unwrap()) {
             Ok(text) => json!({ "text": text }),
-            Err(why) => json!({ "error": format!("{why:#}") }),
+            Err(error) => json!({ "error": format!("{error:#}") }),
         };
-        writeln!(answers, "{answer}").unwrap();
+        writeln!(responses, "{response}").unwrap();
     }
+
     assert!(node.wait().unwrap().success(), "tests/page/{name}.js has failed: see above");
     home.lab.ensure_no_panic().unwrap();
 }
@@ -161,5 +165,6 @@ fn every_screen_is_accessible() {
         volumes: [ '${ROOT_FOLDER_HOST}/media:/media' ] } }";
     write_project_file(&home, "store/apps/films/config.json", &config.to_string()).unwrap();
     write_project_file(&home, "store/apps/films/docker-compose.yml", compose).unwrap();
+
     run_script(&home, "accessible");
 }

@@ -13,10 +13,10 @@ use thermidor_tests::homes::apps::{radiator_of, write_project_file};
 const APPS: [&str; 3] = ["blog", "photos", "wiki"];
 const TIMEOUT: Duration = Duration::from_secs(300);
 
-fn wait_until(what: &str, is_so: impl Fn() -> Result<bool>) -> Result<()> {
+fn wait_until(what: &str, condition: impl Fn() -> Result<bool>) -> Result<()> {
     let check = || {
         std::thread::sleep(Duration::from_millis(500));
-        Ok(is_so().is_ok_and(|is_so| is_so).then_some(()))
+        Ok(condition().is_ok_and(|condition| condition).then_some(()))
     };
     Ok(until(TIMEOUT, what, check)?)
 }
@@ -50,6 +50,7 @@ fn one_pulled_plug_sends_one_message_that_begins_with_its_cause() -> Result<()> 
         Ok(is_good && has_copies && state.problems.is_empty() && state.outbox.is_empty())
     };
     wait_until("all apps to have two copies", is_settled)?;
+
     for app in APPS {
         if radiator_of(&home, app)?.name() != "cave" {
             home.run_here(&["move", app, "cave"])?;

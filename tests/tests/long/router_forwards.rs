@@ -16,15 +16,18 @@ use thermidor_tests::programs::pinned_program;
 const VAULT: u16 = 7746;
 /// The port of a service that is neither mail, web nor vault.
 const OTHER: u16 = 8080;
+
 const NAT_PMP: &str = "enable_natpmp=yes\nenable_upnp=no";
 const UPNP: &str = "enable_natpmp=no\nenable_upnp=yes";
 /// The permissions that miniupnpd advises.
 const HIGH_PORTS: &str = "allow 1024-65535 10.77.0.0/24 1024-65535\ndeny 0-65535 0.0.0.0/0 0-65535";
+
 /// The chains that miniupnpd fills, empty as after the router's start.
 const CHAINS: &str = "table inet filter; delete table inet filter; table inet filter {
     chain miniupnpd {}; chain prerouting_miniupnpd {}; chain postrouting_miniupnpd {}
     chain arriving { type nat hook prerouting priority -100; jump prerouting_miniupnpd; }
 }";
+
 /// Without a system log miniupnpd writes to the console, so the router's machine gets none. Never add `-d`: it then
 /// logs 65,535 lines for each port that it refuses by NAT-PMP, and a serial console stalls this computer for minutes.
 const RESTART: &str = r#"[ ! -e /dev/console ] || mount --bind /dev/null /dev/console
@@ -101,8 +104,8 @@ impl RoutedHome {
                 &format!("{}:{VAULT}", self.line.address()),
             ]);
             client.args(["-alpn", "thermidor-pairing/1"]);
-            let said = String::from_utf8(client.stdin(Stdio::null()).output()?.stdout)?;
-            ensure!(said.contains("BEGIN CERTIFICATE"), "{said}; status says {:?}", self.warning());
+            let printed = String::from_utf8(client.stdin(Stdio::null()).output()?.stdout)?;
+            ensure!(printed.contains("BEGIN CERTIFICATE"), "{printed}; status says {:?}", self.warning());
             Ok(())
         })
     }
@@ -114,60 +117,67 @@ impl RoutedHome {
         Ok(troubles.chain(status.warnings).find(|text| text.contains("the router")))
     }
 
-    /// Waits until the command `status` prints all these words.
-    fn wait_for_warning(&self, words: &[&str]) -> Result<()> {
+    /// Waits until the command `status` prints all these phrases.
+    fn wait_for_warning(&self, phrases: &[&str]) -> Result<()> {
         eventually("the warning about the router", || {
             let warning = self.warning()?.unwrap_or_default();
-            ensure!(words.iter().all(|word| warning.contains(word)), "{words:?} are not in {warning:?}");
+            ensure!(
+                phrases.iter().all(|phrase| warning.contains(phrase)),
+                "{phrases:?} are not in {warning:?}"
+            );
             Ok(())
         })?;
-        let said = self.home.lab.radiator(self.home.current_radiator())?.thermidor(&["status"], 60)?;
-        let shown = String::from_utf8(said.stdout)?;
+
+        let printed = self.home.lab.radiator(self.home.current_radiator())?.thermidor(&["status"], 60)?;
+        let shown = String::from_utf8(printed.stdout)?;
         println!("{shown}");
         let shown = shown.split_whitespace().collect::<Vec<_>>().join(" ");
-        ensure!(words.iter().all(|word| shown.contains(word)), "`status` does not print {words:?}");
+        ensure!(phrases.iter().all(|phrase| shown.contains(phrase)), "`status` does not print {phrases:?}");
         Ok(())
     }
 
     fn wait_for_no_warning(&self) -> Result<()> {
-        eventually("the warning to end", || self.warning()?.map_or(Ok(()), |text| Err(anyhow::anyhow!(text))))
+        eventually("the warning to end", || match self.warning()? {
+            Some(text) => Err(anyhow::anyhow!(text)),
+            None => Ok(()),
+        })
     }
 }
 
 fn forwards_are_kept(test: &str, protocol: &str) -> Result<()> {
-    let mut it = RoutedHome::form(test, &RADIATORS, LineKind::Router)?;
-    it.start_router(&format!("{protocol}\n{HIGH_PORTS}"))?;
-    it.declare("manual", "wiki.example.org")?;
-    wait_until_whole(&it.home, "vault")?;
+    let mut routed = RoutedHome::form(test, &RADIATORS, LineKind::Router)?;
+    routed.start_router(&format!("{protocol}\n{HIGH_PORTS}"))?;
+    routed.declare("manual", "wiki.example.org")?;
+    wait_until_whole(&routed.home, "vault")?;
     // A vault listens only once its home has invited somebody.
-    it.home.friends_code(RADIATORS[0])?;
-    it.wait_for_open_ports(&[])?;
+    routed.home.friends_code(RADIATORS[0])?;
+    routed.wait_for_open_ports(&[])?;
 
-    it.declare("forward", "wiki.example.org")?;
-    it.wait_for_vault()?;
-    it.wait_for_warning(&["refuses to forward ports 80, 443, 443/udp", "do not allow it", "by hand"])?;
-    it.wait_for_open_ports(&[VAULT])?;
+    routed.declare("forward", "wiki.example.org")?;
+    routed.wait_for_vault()?;
+    routed.wait_for_warning(&["refuses to forward ports 80, 443, 443/udp", "do not allow it", "by hand"])?;
+    routed.wait_for_open_ports(&[VAULT])?;
 
     println!("== the router restarts, and allows all ports");
-    it.start_router(protocol)?;
-    it.wait_for_open_ports(&[80, 443, VAULT])?;
-    it.wait_for_no_warning()?;
+    routed.start_router(protocol)?;
+    routed.wait_for_open_ports(&[80, 443, VAULT])?;
+    routed.wait_for_no_warning()?;
 
     println!("== the address's radiator loses its power, and the router restarts again");
-    let status = it.home.wait(60, "the address to be held", |s| s.address_holder().is_some())?;
+    let status = routed.home.wait(60, "the address to be held", |s| s.address_holder().is_some())?;
     let holder = status.address_holder().context("it is held")?;
-    it.home.switch_to(RADIATORS.into_iter().find(|name| *name != holder).context("there are three")?);
-    it.home.lab.radiator(holder)?.power_off()?;
-    it.start_router(protocol)?;
-    it.wait_for_vault()?;
-    it.wait_for_open_ports(&[80, 443, VAULT])?;
+    routed.home.switch_to(RADIATORS.into_iter().find(|name| *name != holder).context("there are three")?);
+    routed.home.lab.radiator(holder)?.power_off()?;
+    routed.start_router(protocol)?;
+    routed.wait_for_vault()?;
+    routed.wait_for_open_ports(&[80, 443, VAULT])?;
 
     println!("== the new holder removes what is no longer wanted");
-    it.declare("forward", "wiki.lan")?;
-    it.wait_for_open_ports(&[VAULT])?;
-    it.declare("manual", "wiki.lan")?;
-    it.wait_for_open_ports(&[])?;
-    it.wait_for_no_warning()
+    routed.declare("forward", "wiki.lan")?;
+    routed.wait_for_open_ports(&[VAULT])?;
+    routed.declare("manual", "wiki.lan")?;
+    routed.wait_for_open_ports(&[])?;
+    routed.wait_for_no_warning()
 }
 
 #[test]
@@ -182,18 +192,20 @@ fn forwards_by_upnp_outlast_a_failover_and_a_restart_of_the_router() -> Result<(
 
 #[test]
 fn a_silent_router_and_a_carriers_nat_are_named_with_their_remedies() -> Result<()> {
-    let it = RoutedHome::form("cgnat", &RADIATORS[..1], LineKind::Carrier)?;
-    it.declare("forward", "wiki.lan")?;
-    it.wait_for_warning(&["can't ask the router to forward port 7746", "NAT-PMP or UPnP"])?;
-    it.start_router("enable_natpmp=yes\nenable_upnp=yes")?;
-    it.wait_for_warning(&["another NAT", "`gateway:`"])?;
-    it.wait_for_open_ports(&[])?;
+    let routed = RoutedHome::form("cgnat", &RADIATORS[..1], LineKind::Carrier)?;
+    routed.declare("forward", "wiki.lan")?;
+    routed.wait_for_warning(&["can't ask the router to forward port 7746", "NAT-PMP or UPnP"])?;
+    routed.start_router("enable_natpmp=yes\nenable_upnp=yes")?;
+    routed.wait_for_warning(&["another NAT", "`gateway:`"])?;
+    routed.wait_for_open_ports(&[])?;
 
     // The way out is open all the same, also for containers.
-    let server = it.internet.as_host(|| TcpListener::bind((Ipv4Addr::UNSPECIFIED, 25)))??;
+    let server = routed.internet.as_host(|| TcpListener::bind((Ipv4Addr::UNSPECIFIED, 25)))??;
     let connect = format!("exec 3<>/dev/tcp/{HOST}/25");
     let in_container = ["exec", "thermidor.maison.other", "bash", "-c", &connect];
-    eventually("a container's connection", || Ok(it.home.lab.radiators()[0].run("docker", &in_container)?))?;
-    assert_eq!(server.accept()?.1.ip(), it.line.address());
+    eventually("a container's connection", || {
+        Ok(routed.home.lab.radiators()[0].run("docker", &in_container)?)
+    })?;
+    assert_eq!(server.accept()?.1.ip(), routed.line.address());
     Ok(())
 }

@@ -31,7 +31,8 @@ fn site(home: &Home) -> Result<SocketAddr> {
                 .take_while(|it| !it.is_empty())
                 .collect();
             let path = head.first().and_then(|line| line.split(' ').nth(1)).unwrap_or_default();
-            let answer = match path.strip_prefix(FOLDER) {
+
+            let response = match path.strip_prefix(FOLDER) {
                 Some("Release_1.2") => {
                     let links: String =
                         (1..PAGES).map(|number| format!("<a href=\"show?id={number}\">more</a>")).collect();
@@ -46,8 +47,9 @@ fn site(home: &Home) -> Result<SocketAddr> {
                 None if path == "/down/" => "503 Service Unavailable\r\n\r\n".to_owned(),
                 None => "200 OK\r\n\r\nelsewhere".to_owned(),
             };
-            if let Err(why) = write!(stream, "HTTP/1.0 {answer}") {
-                eprintln!("the crawler has gone: {why}");
+
+            if let Err(error) = write!(stream, "HTTP/1.0 {response}") {
+                eprintln!("the crawler has gone: {error}");
             }
         }
     });
@@ -58,6 +60,7 @@ fn site(home: &Home) -> Result<SocketAddr> {
 fn yacy_indexes_its_sites_while_heat_is_wanted_and_starts_a_lost_crawl_again() -> Result<()> {
     let home = Home::new(thermidor_tests::lab("search", &["salon"], &home_images())?, "salon");
     home.form()?;
+
     let salon = home.lab.radiator("salon")?;
     let server = format!("http://{}", site(&home)?);
     let site = format!("{server}/old");
@@ -81,50 +84,56 @@ fn yacy_indexes_its_sites_while_heat_is_wanted_and_starts_a_lost_crawl_again() -
     let yaml = std::fs::read_to_string(&file)?
         .replace("    heat:", "    image: thermidor/yacy-standin\n    ports: [ \"8092:8090\" ]\n    heat:");
     home.apply(&yaml)?;
-    let reports = |what: &str, wanted: &dyn Fn(CrawlerReport) -> bool| {
+
+    let wait_for_report = |what: &str, wanted: &dyn Fn(CrawlerReport) -> bool| {
         eventually(what, || {
             let report = client::call(&salon.paths()?, request::Status)?.services[0].crawler;
             ensure!(report.is_some_and(wanted), "{report:?}");
             Ok(())
         })
     };
-    reports("a pause", &|it| it.paused == Some(CrawlerPause::NoHeatWanted) && it.documents == 0)?;
+    wait_for_report("a pause", &|it| it.paused == Some(CrawlerPause::NoHeatWanted) && it.documents == 0)?;
     ensure!(home.run_here(&["status"])?.contains("paused until heat is wanted"));
 
     set_cold(&home, "salon", true)?;
-    reports("a crawl", &|it| it.paused.is_none() && it.documents > 2 && it.queue > 0)?;
+    wait_for_report("a crawl", &|it| it.paused.is_none() && it.documents > 2 && it.queue > 0)?;
     set_cold(&home, "salon", false)?;
-    reports("a pause in mid-crawl", &|it| it.paused.is_some() && it.queue > 0)?;
+    wait_for_report("a pause in mid-crawl", &|it| it.paused.is_some() && it.queue > 0)?;
     let pid = || salon.pids_where(|words| words.iter().any(|word| word.ends_with("standin.py")))[0];
     ensure!(
         !CpuGroup::of_container(cgroup_of(pid())?.folder()).is_throttled(),
         "searches have the whole machine"
     );
+
     let hits = home.run_here(&["search", "lavender"])?;
     ensure!(hits.contains(&format!("{server}{FOLDER}show?id=1\n  recipe1x of lavender crème\n")), "{hits}");
 
+    // A peer sees its own address and the published port.
     let address = SocketAddr::from((salon.address(), 8092));
     let hello = home.lab.as_client(|| -> Result<String> {
         let mut stream = TcpStream::connect(address)?;
-        let mut answer = String::new();
+        let mut response = String::new();
         stream.write_all(b"GET /yacy/hello.html HTTP/1.0\r\n\r\n")?;
-        Ok(stream.read_to_string(&mut answer).map(|_| answer)?)
+        Ok(stream.read_to_string(&mut response).map(|_| response)?)
     })??;
     ensure!(hello.contains(&format!("yourip={}\nPort=8092", switch::address(CLIENT))), "{hello}");
 
+    // A hang and a kill lose the queue, so the crawl starts again.
     let browser =
         GreetedClient { home: &home, service: "yacy", address, first_words: "GET / HTTP/1.0\r\n\r\n" };
     salon.run("docker", &["kill", "--signal", "STOP", "thermidor.maison.yacy"])?;
     browser.agrees("a hang", |sight| sight.condition == Condition::Unhealthy)?;
     salon.run("docker", &["kill", "thermidor.maison.yacy"])?;
     browser.agrees("a new start", |sight| sight.is_healthy())?;
-    reports("the lost queue", &|it| it.queue == 0 && it.documents < PAGES)?;
+
+    wait_for_report("the lost queue", &|it| it.queue == 0 && it.documents < PAGES)?;
     set_cold(&home, "salon", true)?;
-    reports("the crawl to start again", &|it| it.queue > 0)?;
-    reports("most of the site", &|it| it.documents > PAGES / 2)?;
-    reports("the whole site", &|it| it.documents == PAGES)?;
+    wait_for_report("the crawl to start again", &|it| it.queue > 0)?;
+    wait_for_report("most of the site", &|it| it.documents > PAGES / 2)?;
+    wait_for_report("the whole site", &|it| it.documents == PAGES)?;
 
     ensure!(!home.run_here(&["search", "elsewhere"])?.contains("/about"), "the crawl stays in its folder");
+
     home.apply(&yaml.replace(&site, &format!("{server}/down/\", \"{server}/private/")))?;
     set_cold(&home, "salon", true)?;
     eventually("a site without pages", || {
@@ -136,6 +145,8 @@ fn yacy_indexes_its_sites_while_heat_is_wanted_and_starts_a_lost_crawl_again() -
         ensure!(status.contains(&format!("{server}/login,")), "{status}");
         Ok(())
     })?;
-    reports("the removed site and the login to leave the index", &|it| it.documents == 0 && it.queue == 0)?;
+    wait_for_report("the removed site and the login to leave the index", &|it| {
+        it.documents == 0 && it.queue == 0
+    })?;
     Ok(home.lab.ensure_no_panic()?)
 }

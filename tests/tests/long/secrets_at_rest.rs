@@ -1,5 +1,5 @@
-//! Two radiators and a witness. Passwords in URLs work, and are on no witness's disk, also if the home had them in clear. A
-//! login that was handed out as a cookie is worth something only to a device.
+//! Two radiators and a witness. Passwords in URLs work, and are on no witness's disk, also if the home had them in
+//! clear. A login that was handed out as a cookie is worth something only to a device.
 
 use super::verdict::server;
 use anyhow::{Context, Result, bail, ensure};
@@ -17,7 +17,7 @@ use thermidor_tests::homes::friends::files;
 use thermidor_tests::homes::page::PageClient;
 
 const WITNESS: &str = "grenier";
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 fn home_yaml(server: SocketAddr, password: &str) -> String {
     format!(
@@ -59,8 +59,8 @@ fn ensure_unknown_to_witness(home: &Home, password: &str, revision: u64) -> Resu
 
     let witness = home.lab.radiator(WITNESS)?;
     let state: State = client::call(&witness.paths()?, request::State)?;
-    let told = serde_json::to_string(&state)? + &home.run_on(WITNESS, &["status", "-o", "json"])?;
-    ensure!(!told.contains(password), "{told}");
+    let exposed = serde_json::to_string(&state)? + &home.run_on(WITNESS, &["status", "-o", "json"])?;
+    ensure!(!exposed.contains(password), "{exposed}");
 
     let mut has_declaration = false;
     for (path, _) in files(&witness.dir().join("data"))? {
@@ -100,6 +100,7 @@ fn an_exposed_cookie_is_exchanged_once_and_only_by_a_device(home: &Home) -> Resu
     for change in [PageChange::AddLink { hash: "link".into(), link }, used] {
         propose(home, Command::Page { change })?;
     }
+
     let visitor = PageClient::plain(home, home.lab.radiator("salon")?.address());
     eventually("the page, and the login", || {
         ensure!(home.run_here(&["page", "ls"])?.contains("iPhone"));
@@ -110,14 +111,15 @@ fn an_exposed_cookie_is_exchanged_once_and_only_by_a_device(home: &Home) -> Resu
     for client in [&phone, &visitor.with_token("exposed")] {
         ensure!(client.get("/api/v1/status")?.status == 401);
     }
-    let (origin, url) = (format!("Origin: {}", visitor.origin), format!("{}/login", visitor.origin));
+    let origin = format!("Origin: {}", visitor.origin);
+    let url = format!("{}/login", visitor.origin);
     let arguments = ["-si", "--noproxy", "*", "-d", "", "-H", &origin, "-H", COOKIE, &url];
     let of_app = home.lab.radiator("bureau")?.run("curl", &arguments)?;
     ensure!(of_app.starts_with("HTTP/1.1 401"), "{of_app}");
 
-    let answer = phone.form("/login", &[])?;
-    let token = answer.header("x-login").with_context(|| format!("{answer:?}"))?;
-    ensure!(answer.header("set-cookie").is_some_and(|it| it.starts_with("thermidor=; Path=/; Max-Age=0")));
+    let response = phone.form("/login", &[])?;
+    let token = response.header("x-login").with_context(|| format!("{response:?}"))?;
+    ensure!(response.header("set-cookie").is_some_and(|it| it.starts_with("thermidor=; Path=/; Max-Age=0")));
     ensure!(visitor.with_token(token).get("/me")?.body.contains("marie"));
     ensure!(phone.form("/login", &[])?.header("x-login").is_none(), "it was exchanged twice");
     Ok(())
@@ -130,36 +132,38 @@ fn a_witness_stores_no_password_of_a_url_and_still_reports_that_it_is_alone() ->
     home.lab.add_witness(WITNESS)?;
     home.join(WITNESS, &["--witness"])?;
     home.start_units(WITNESS, false)?;
-    home.wait(PATIENCE.as_secs(), "three voters", |status| status.voters() == 3)?;
+    home.wait(TIMEOUT.as_secs(), "three voters", |status| status.voters() == 3)?;
+
     let (address, requests) = server(&home);
-    let hears = |start: &str, words: &str| {
-        until(PATIENCE, start, || {
+    let wait_for_request = |start: &str, expected: &str| {
+        until(TIMEOUT, start, || {
             std::thread::sleep(Duration::from_millis(200));
-            let is_heard =
-                requests.lock().iter().any(|(to, body)| to.starts_with(start) && body.contains(words));
-            Ok(is_heard.then_some(()))
+            let is_received =
+                requests.lock().iter().any(|(to, body)| to.starts_with(start) && body.contains(expected));
+            Ok(is_received.then_some(()))
         })
     };
 
     home.apply(&home_yaml(address, "hunter2"))?;
-    hears("/on/hunter2", "")?;
-    hears("/weather/hunter2", "")?;
+    wait_for_request("/on/hunter2", "")?;
+    wait_for_request("/weather/hunter2", "")?;
     eventually("an applied home.yaml", || ensure_unknown_to_witness(&home, "hunter2", 1))?;
 
-    // As after an upgrade.
+    // After an upgrade, a home has its declaration in clear like this.
     let text = home_yaml(address, "hunter3");
     declare_in_clear(&home, text.clone())?;
     eventually("a home.yaml in clear", || ensure_unknown_to_witness(&home, "hunter3", 2))?;
-    hears("/on/hunter3", "")?;
+    wait_for_request("/on/hunter3", "")?;
     ensure!(home.run_here(&["home-yaml"])?.trim_end() == text.trim_end());
 
     an_exposed_cookie_is_exchanged_once_and_only_by_a_device(&home)?;
 
     eventually("the lent topic", || home.run_on(WITNESS, &["notify", "test"]))?;
     home.lab.radiator("salon")?.power_off()?;
-    hears("/off/hunter3", "")?;
+    wait_for_request("/off/hunter3", "")?;
     home.lab.radiator("bureau")?.power_off()?;
-    hears("/topic-hunter3", "grenier reports")?;
+    wait_for_request("/topic-hunter3", "grenier reports")?;
+
     for (path, _) in files(&home.lab.radiator(WITNESS)?.dir().join("data"))? {
         ensure!(!String::from_utf8_lossy(&fs::read(&path)?).contains("hunter"), "{}", path.display());
     }

@@ -54,6 +54,7 @@ fn a_new_key_or_certificate_is_accepted_by_adding_the_backup_again() -> Result<(
     let salon = home.lab.radiator("salon")?;
     let nas = home.lab.radiator("nas")?;
     UsbDisk::formatted(&home, "raid", "ext4")?.plug(nas, MOUNTED)?;
+
     let file = salon.dir().join("home.yaml").display().to_string();
     let without_consent =
         |to: &str| typed(salon, &["add", "backup", "--file", &file, "--to", to], LOGIN_PASSWORD);
@@ -69,6 +70,7 @@ fn a_new_key_or_certificate_is_accepted_by_adding_the_backup_again() -> Result<(
 
     let address = BackupServer::Sftp.start(nas, MOUNTED)?;
     expect(add_backup(salon, &[&address, "--name", "box"], LOGIN_PASSWORD)?, true, "mail at box: done")?;
+
     let key = shell(
         nas,
         "cd /run; rm ed25519 ecdsa; for key in ed25519 ecdsa; do ssh-keygen -q -t $key -N '' -f $key; done
@@ -103,8 +105,9 @@ fn a_new_key_or_certificate_is_accepted_by_adding_the_backup_again() -> Result<(
     let words = write_words(&home)?;
     let listen = home.listener("neuf")?;
     salon.power_off()?;
+
     let recover = |more: &[&str]| {
-        let what = [
+        let basic_args = [
             "recover",
             "--yes",
             "--kit",
@@ -116,9 +119,10 @@ fn a_new_key_or_certificate_is_accepted_by_adding_the_backup_again() -> Result<(
             "--listen",
             &listen,
         ];
-        let args = [&what[..], &["--others-are-unplugged", "--accept-older"], more].concat();
+        let args = [&basic_args[..], &["--others-are-unplugged", "--accept-older"], more].concat();
         typed(home.lab.radiator("neuf")?, &args, LOGIN_PASSWORD)
     };
+
     let pin = fingerprint(nas)?;
     expect(recover(&[])?, false, &format!("add `--certificate {pin}`"))?;
     expect(recover(&["--certificate", &pin])?, true, "maison")
@@ -130,10 +134,12 @@ fn mail_is_imported_from_a_self_signed_server() -> Result<()> {
     let salon = home.lab.radiator("salon")?;
     let nas = home.lab.radiator("nas")?;
     certify_anew(nas)?;
+
     let script = nas.dir().join("front.py");
     std::fs::write(&script, IMAP_FRONT)?;
     let front = format!("/usr/bin/python3 {} {} >/run/front.log 2>&1 &", script.display(), salon.address());
     shell(nas, &format!("{front}\nuntil ss -Hltn sport 8993 | grep -q .; do sleep 0.1; done"))?;
+
     let from = format!("{}:8993", nas.address());
     let import = |more: &[&str]| {
         typed(salon, &[&["mail", "import", "marie", "--from", &from], more].concat(), PASSWORD)
@@ -153,6 +159,7 @@ fn mail_is_imported_from_a_self_signed_server() -> Result<()> {
              cp public_key {root}"
         ),
     )?;
+
     expect(import(&[])?, false, "is self-signed")?;
     expect(import(&["--certificate", &first])?, false, "is not the pinned one")?;
     expect(import(&["--root", &root])?, true, "following")

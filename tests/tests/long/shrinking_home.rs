@@ -13,7 +13,7 @@ use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
 /// More entries than the log keeps after a snapshot.
 const ENTRIES: usize = 5_600;
-/// Parallel commands.
+/// The number of commands that run in parallel.
 const PARALLEL: usize = 16;
 
 fn others(home: &RecordHome, than: &str) -> Vec<&'static str> {
@@ -29,11 +29,12 @@ fn votes(status: &Status, name: &str) -> bool {
 fn a_home_shrinks_to_one_radiator_and_grows_back_serving_all_the_while() {
     let mut home = RecordHome::form("shrink").unwrap();
     let stays = home.active().unwrap();
-    let go = others(&home, &stays);
-    home.run_commands_away_from(&go).unwrap();
+    let leaving = others(&home, &stays);
+    home.run_commands_away_from(&leaving).unwrap();
+
     let lease_end_ms = Timing::default().lease_ms + Timing::default().margin_ms;
     let shrink = |home: &RecordHome| -> Result<()> {
-        for name in &go {
+        for name in &leaving {
             home.home.run_here(&["off", name, "--power-off", "--yes"])?;
             let free = |s: &Status| !votes(s, name) && s.runs_on(SERVICE) == Some(&stays);
             let status = home.home.status()?.context("no status")?;
@@ -46,17 +47,20 @@ fn a_home_shrinks_to_one_radiator_and_grows_back_serving_all_the_while() {
             home.home.wait(30, &format!("{name} to be silent"), is_missed)?;
             home.wait_for_lines(&home.service_address(), &home.round_prefix(), 50)?;
         }
+
         let status =
             home.home.wait(30, "a home of one", |s| s.voters() == 1 && s.runs_on(SERVICE).is_some())?;
         ensure!(!status.warnings.is_empty(), "`status` warns that there is no failover: {status:?}");
         home.audit()?;
-        for name in go.iter().rev() {
+
+        for name in leaving.iter().rev() {
             home.radiator(name)?.power_on()?;
             home.home.run_here(&["on", name])?;
             home.home.wait(60, &format!("{name} to be on"), |s| s.in_sync(name))?;
         }
         Ok(())
     };
+
     let delivered = home.audit_during(shrink).unwrap();
     assert!(delivered.resent.is_empty(), "no connection was lost: {delivered:?}");
     assert_eq!(home.active().unwrap(), stays);
@@ -82,31 +86,36 @@ fn a_silent_voter_is_replaced_and_a_member_that_was_away_for_long_returns_by_sna
     home.home.lab.add_witness("grenier").unwrap();
     home.home.join("grenier", &["--witness"]).unwrap();
     home.home.start_units("grenier", false).unwrap();
+
     let active = home.active().unwrap();
     let silent = others(&home, &active)[0];
     home.run_commands_away_from(&[silent]).unwrap();
+
     let silence = |home: &RecordHome| -> Result<()> {
-        let four =
+        let has_four_members =
             |s: &Status| s.member("grenier").is_some_and(|m| m.state == RadiatorState::On) && s.voters() == 3;
-        let status = home.home.wait(30, "a witness that does not vote yet", four)?;
+        let status = home.home.wait(30, "a witness that does not vote yet", has_four_members)?;
         ensure!(!votes(&status, "grenier") && votes(&status, silent), "{status:?}");
         home.radiator(silent)?.power_off()?;
         let replaced = |s: &Status| votes(s, "grenier") && !votes(s, silent) && s.voters() == 3;
         home.home.wait(60, "the silent voter to be replaced", replaced)?;
+
         let snapshot = home.radiator(silent)?.dir().join("data/raft/snapshot");
-        // A member may have an empty one, which only names its format.
+        // A member may have an empty snapshot, which only names its format.
         let size = || snapshot.metadata().map_or(0, |file| file.len());
         let size_before = size();
         fill_log(&home.radiator(&active)?.paths()?)?;
         home.radiator(silent)?.power_on()?;
         home.home.wait(60, "it to be back", |s| s.in_sync(silent))?;
-        let came = || Ok((size() > size_before).then_some(()));
-        until(Duration::from_secs(30), "the snapshot that brought it back", came)?;
+        let has_snapshot = || Ok((size() > size_before).then_some(()));
+        until(Duration::from_secs(30), "the snapshot that brought it back", has_snapshot)?;
+
         // The member gets its vote back when another voter leaves.
         home.home.run_here(&["leave", "grenier", "--yes"])?;
         home.radiator("grenier")?.power_off()?;
         Ok(())
     };
+
     home.audit_during(silence).unwrap();
 }
 
@@ -116,14 +125,15 @@ fn running(home: &RecordHome, name: &str) -> Result<String> {
     Ok(home.radiator(name)?.run("docker", &list)?)
 }
 
-/// Lets a machine that a rescue left out join again. Under load its image may have a later flush, and must then stay as
-/// it is.
+/// Lets a machine that a rescue left out join again. Under load its image may have a later flush, and must then
+/// stay as it is.
 fn join_again(home: &RecordHome, name: &str) -> Result<()> {
     let radiator = home.radiator(name)?;
     radiator.power_on()?;
     radiator.engine_ready()?;
     let token = home.home.run_here(&["invite"])?;
     home.home.run_on(name, &["join", token.trim()])?;
+
     let kept = radiator.paths()?.data.join("volumes/former.1/record/image");
     let changed = || kept.metadata().and_then(|file| file.modified()).context("the earlier image");
     let before = changed();
@@ -146,23 +156,25 @@ fn when_the_majority_is_gone_for_good_one_radiator_is_the_home_and_the_old_ones_
     let alone = others(&home, &active)[0];
     let lost = others(&home, alone);
     home.run_commands_away_from(&lost).unwrap();
+
     let rescue = |home: &RecordHome| -> Result<()> {
         for name in &lost {
             home.radiator(name)?.power_off()?;
         }
         home.home.wait(30, "the majority to be missed", |s| !s.quorum)?;
-        let said = home.home.expect_refusal_on(alone, &["move", SERVICE, alone])?;
+        let refusal = home.home.expect_refusal_on(alone, &["move", SERVICE, alone])?;
         ensure!(
-            said.contains("no majority")
-                || said.contains("no majority")
-                || said.contains("leader")
-                || said.contains("may have taken effect"),
-            "{said}"
+            refusal.contains("no majority")
+                || refusal.contains("no majority")
+                || refusal.contains("leader")
+                || refusal.contains("may have taken effect"),
+            "{refusal}"
         );
+
         home.radiator(alone)?.unit("run", |u| u.down())??;
-        let said = home.home.expect_refusal_on(alone, &["rescue"])?;
-        ensure!(lost.iter().all(|name| said.contains(name)), "it names whom to unplug: {said}");
-        ensure!(said.contains("--others-are-unplugged"), "it names the command: {said}");
+        let refusal = home.home.expect_refusal_on(alone, &["rescue"])?;
+        ensure!(lost.iter().all(|name| refusal.contains(name)), "it names whom to unplug: {refusal}");
+        ensure!(refusal.contains("--others-are-unplugged"), "it names the command: {refusal}");
         home.home.run_on(alone, &["rescue", "--others-are-unplugged"])?;
         home.radiator(alone)?.unit("run", |u| u.up())?;
         let saved = |s: &Status| s.generation == 2 && s.runs_on(SERVICE) == Some(alone);
@@ -172,18 +184,20 @@ fn when_the_majority_is_gone_for_good_one_radiator_is_the_home_and_the_old_ones_
         let old = lost[0];
         home.radiator(old)?.power_on()?;
         let log = home.radiator(old)?.dir().join("logs/run.log");
-        let told = || {
+        let has_logged = || {
             let text = std::fs::read_to_string(&log).unwrap_or_default();
             Ok(text.contains("the home was rescued or recovered without it").then_some(()))
         };
-        until(Duration::from_secs(60), "the old member to log that it was left behind", told)?;
+        until(Duration::from_secs(60), "the old member to log that it was left behind", has_logged)?;
         home.radiator(old)?.engine_ready()?;
         ensure!(running(home, old)?.trim().is_empty(), "it serves in the old generation");
+
         for name in &lost {
             join_again(home, name)?;
         }
         Ok(())
     };
+
     home.audit_during(rescue).unwrap();
     home.check_replicas().unwrap();
 }

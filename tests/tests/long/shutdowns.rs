@@ -5,9 +5,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use thermidor_lab::home::Status;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
-/// `SHUTDOWNS` overrides it.
+/// The number of shutdowns, unless the variable `SHUTDOWNS` is set.
 const SHUTDOWNS_DEFAULT: usize = 6;
-const WAIT_S: u64 = 120;
+const TIMEOUT_S: u64 = 120;
 
 fn epoch(home: &RecordHome) -> Result<u64> {
     let status = home.wait_until_healed()?;
@@ -31,7 +31,7 @@ fn change_in_sync_set(home: &RecordHome, standby: &str) -> Result<()> {
     let pid = Pid::from_raw(i32::try_from(*pids.first().context("its volume process")?)?).context("a pid")?;
 
     kill_process(pid, Signal::STOP)?;
-    home.home.wait(WAIT_S, "the standby to leave the in-sync set", |status| !status.in_sync(standby))?;
+    home.home.wait(TIMEOUT_S, "the standby to leave the in-sync set", |status| !status.in_sync(standby))?;
     kill_process(pid, Signal::CONT)?;
     home.wait_until_healed().map(drop)
 }
@@ -40,7 +40,7 @@ fn change_in_sync_set(home: &RecordHome, standby: &str) -> Result<()> {
 fn shut_down_for_a_while(home: &RecordHome, name: &str) -> Result<()> {
     home.radiator(name)?.shut_down()?;
     let is_dropped = |status: &Status| status.runs_on(SERVICE).is_some() && !status.in_sync(name);
-    home.home.wait(WAIT_S, "the volume to go on without it", is_dropped)?;
+    home.home.wait(TIMEOUT_S, "the volume to go on without it", is_dropped)?;
     home.wait_for_lines(&home.service_address(), &home.round_prefix(), 20)?;
     Ok(home.radiator(name)?.power_on()?)
 }

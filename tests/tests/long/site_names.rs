@@ -1,5 +1,5 @@
-//! Sites in the household's own domain, in a home without mail. Knot is the DNS provider, and Pebble the authority. Its
-//! certificates last two minutes.
+//! Sites in the household's own domain, in a home without mail. Knot is the DNS provider, and Pebble the authority.
+//! Its certificates last two minutes.
 
 use super::remedies::household::verdict;
 use crate::homes::web::PAGE;
@@ -27,18 +27,19 @@ struct DomainHome(ProviderHome);
 
 impl DomainHome {
     fn form() -> Result<Self> {
-        let it = Self(ProviderHome::form_patient("site-names")?);
-        let mut start = it.0.home.lab.client("sh");
+        let domain = Self(ProviderHome::form_patient("site-names")?);
+        let mut start = domain.0.home.lab.client("sh");
         start
             .args(["-c", START_PEBBLE, "sh"])
             .arg(pinned_program("pebble")?)
             .arg(format!("{FILES}/pebble.json"));
         output(&mut start)?;
+
         let root = "https://acme.example.com:15000/roots/0";
         eventually("Pebble's root", || {
-            it.curl(&["--cacert", "/run/internet/root.crt", "-o", PEBBLE_ROOT, root])
+            domain.curl(&["--cacert", "/run/internet/root.crt", "-o", PEBBLE_ROOT, root])
         })?;
-        Ok(it)
+        Ok(domain)
     }
 
     /// Each site is its name and whether it answers the internet.
@@ -82,8 +83,8 @@ impl DomainHome {
 
     fn await_record(&self, name: &str, kind: &str, value: &str) -> Result<()> {
         eventually(&format!("{name} {kind} to be `{value}`"), || {
-            let found = output(self.0.home.lab.client("kdig").args(["+short", name, kind]))?;
-            ensure!(found.trim() == value, "it is `{found}`");
+            let record = output(self.0.home.lab.client("kdig").args(["+short", name, kind]))?;
+            ensure!(record.trim() == value, "it is `{record}`");
             Ok(())
         })
     }
@@ -98,10 +99,10 @@ impl DomainHome {
         Ok(())
     }
 
-    /// Waits until `status` has a problem with this code and these words, or has none.
-    fn await_problem(&self, code: ProblemCode, words: &str, is_there: bool) -> Result<()> {
+    /// Waits until `status` has a problem with this code and this text, or has none.
+    fn await_problem(&self, code: ProblemCode, text: &str, is_there: bool) -> Result<()> {
         let has_it = |verdict: &Verdict| {
-            verdict.problems.iter().any(|it| it.code == code && it.to_string().contains(words))
+            verdict.problems.iter().any(|it| it.code == code && it.to_string().contains(text))
         };
         let what = format!("the problem {code} to be there: {is_there}");
         verdict(&self.0.home, &what, |it| has_it(it) == is_there).map(drop)
@@ -144,11 +145,13 @@ impl DomainHome {
         home.wait(120, "web to be ready for a failover", |s| {
             s.runs_on("web") == Some(RADIATORS[1]) && RADIATORS.iter().all(|name| s.in_sync(name))
         })?;
+
         let active = radiator_of(home, "web")?;
         active.power_off()?;
         home.wait(120, "a failover", |s| s.runs_on("web").is_some_and(|on| on != active.name()))?;
         let after_failover = self.await_certificate_after("")?;
         self.await_certificate_after(&after_failover)?;
+
         let web = radiator_of(home, "web")?;
         let keys =
             web.run("docker", &["exec", "thermidor.maison.web", "find", "/srv/web", "-name", "*vault*"])?;
@@ -163,6 +166,7 @@ impl DomainHome {
             ensure!(state.site_records.keys().eq(["notes.lan.example.org"]), "{:?}", state.site_records);
             Ok(())
         })?;
+
         for (label, address) in [
             ("vault", ""),
             ("www", ""),

@@ -1,5 +1,5 @@
-//! A home spreads its notes over five friends. Friends go away and return, one damages its shares, and the kit is replaced.
-//! Then the home burns down, and is recovered from the 24 words while two friends are away.
+//! A home spreads its notes over five friends. Friends go away and return, one damages its shares, and the kit is
+//! replaced. Then the home burns down, and is recovered from the 24 words while two friends are away.
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
@@ -45,6 +45,7 @@ fn form() -> Result<Home> {
     lab.engines_ready()?;
     let mut home = Home::new(lab, "salon");
     home.create_and_apply("maison", "salon", &maison_yaml(""), "notes")?;
+
     for friend in FRIENDS {
         let address = home.lab.radiator(friend)?.address();
         let yaml = format!(
@@ -56,15 +57,16 @@ fn form() -> Result<Home> {
         home.befriend(friend, "salon", "maison")?;
         home.wait_for_friend(PATIENCE.as_secs(), "salon", friend)?;
     }
+
     home.switch_to("salon");
     Ok(home)
 }
 
-fn wait_for<T>(what: &str, mut found: impl FnMut() -> Result<Option<T>>) -> Result<T> {
+fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Result<Option<T>>) -> Result<T> {
     let mut last = None;
     let result = until(PATIENCE, what, || {
         std::thread::sleep(Duration::from_millis(500));
-        Ok(found().unwrap_or_else(|error| {
+        Ok(poll().unwrap_or_else(|error| {
             last = Some(error);
             None
         }))
@@ -77,14 +79,14 @@ fn wait_for_spread(
     home: &Home,
     machine: &str,
     what: &str,
-    is: impl Fn(&BackupLine, &SpreadLine) -> bool,
+    condition: impl Fn(&BackupLine, &SpreadLine) -> bool,
 ) -> Result<()> {
     wait_for(what, || {
         let lines: Vec<BackupLine> = serde_json::from_value(
             json_output(home, machine, &["backup", "ls", "-o", "json"])?["items"].take(),
         )?;
         let line = lines.iter().find(|line| line.friend == "spread").context("there is no spread backup")?;
-        ensure!(line.spread.as_ref().is_some_and(|spread| is(line, spread)), "{line:?}");
+        ensure!(line.spread.as_ref().is_some_and(|spread| condition(line, spread)), "{line:?}");
         Ok(Some(()))
     })
 }
@@ -111,7 +113,7 @@ fn set_vault(home: &Home, friend: &str, verb: &str) -> Result<()> {
     })
 }
 
-fn spread_every(home: &Home, every: &str) -> Result<()> {
+fn set_spread_interval(home: &Home, every: &str) -> Result<()> {
     let friends = FRIENDS.join(", ");
     home.apply(&maison_yaml(&format!("    backup: {{ every: {every}, retry: 5s, spread: [{friends}] }}\n")))?;
     Ok(())
@@ -125,35 +127,41 @@ fn first_backup(home: &Home) -> Result<()> {
         mistyped
             .is_err_and(|e| format!("{e:#}").contains("names coline, but there is no such place or friend"))
     );
-    spread_every(home, "12h")?;
+
+    set_spread_interval(home, "12h")?;
     wait_for_spread(
         home,
         "salon",
         "a backup, a test restore and challenges by themselves",
         |line, spread| is_whole(line, spread) && line.drilled_ms.is_some() && line.kept_ranges >= 5,
     )?;
+
     for friend in FRIENDS {
         let stored: u64 = files(&folder(home, friend)?)?.iter().map(|(_, bytes)| bytes).sum();
         ensure!((1_000_000..1_050_000).contains(&stored), "{friend} stores {stored} of 3,000,000 bytes");
     }
-    let said = home.run_on("salon", &["backup", "ls"])?;
-    ensure!(said.contains("notes is spread: 3 of 5 friends are needed, and 2 more may be lost."), "{said}");
-    let said = home.run_on("salon", &["backup", "ls", "notes"])?;
-    ensure!(said.contains("spread"), "{said}");
+
+    let printed = home.run_on("salon", &["backup", "ls"])?;
+    ensure!(
+        printed.contains("notes is spread: 3 of 5 friends are needed, and 2 more may be lost."),
+        "{printed}"
+    );
+    let printed = home.run_on("salon", &["backup", "ls", "notes"])?;
+    ensure!(printed.contains("spread"), "{printed}");
     Ok(())
 }
 
 fn the_backup_of_an_unchanged_volume_is_skipped(home: &Home) -> Result<()> {
     home.run_on("salon", &["backup", "run", "notes"])?;
-    spread_every(home, "1m")?;
+    set_spread_interval(home, "1m")?;
     // The first backup of a day is made, and so is the one after a prune.
     wait_for_spread(home, "salon", "a backup to be skipped", |line, spread| {
         is_whole(line, spread) && line.proved_ms > line.made_ms
     })?;
-    spread_every(home, "12h")
+    set_spread_interval(home, "12h")
 }
 
-/// Without its line breaks.
+/// Returns the output of `status` without its line breaks.
 fn plain_status(home: &Home) -> Result<String> {
     Ok(Vec::from_iter(home.run_on("salon", &["status"])?.split_whitespace()).join(" "))
 }
@@ -164,6 +172,7 @@ fn one_friend_is_away(home: &Home) -> Result<()> {
     home.run_on("salon", &["backup", "run", "notes"])?;
     let status = plain_status(home)?;
     ensure!(status.contains("1 more may be lost; lac is not available"), "{status}");
+
     set_vault(home, "lac", "start")?;
     wait_for_spread(home, "salon", "lac to be filled by itself", is_whole)
 }
@@ -175,12 +184,14 @@ fn a_friend_damages_its_shares(home: &Home) -> Result<()> {
         .context("a share")?;
     let intact = std::fs::read(&share)?;
     std::fs::write(&share, &intact[..intact.len() / 2])?;
+
     home.run_on("salon", &["backup", "check", "notes"])?;
     wait_for_spread(home, "salon", "port to be named and repaired", |line, spread| {
         let named = spread.friends.iter().filter(|friend| friend.fault.is_some());
         is_whole(line, spread) && named.map(|friend| &friend.friend).eq(["port"])
     })?;
     ensure!(std::fs::read(&share)? == intact, "the share is still damaged");
+
     ensure!(plain_status(home)?.contains("it was found that port"), "the status does not name port");
     let events = home.run_on("salon", &["events"])?;
     ensure!(events.contains("port has not kept its part of the backup of notes"), "{events}");
@@ -203,6 +214,7 @@ fn the_kit_is_replaced(home: &Home) -> Result<()> {
             })?;
         }
     }
+
     wait_for("the old key to be announced for deletion", || {
         home.run_on("salon", &["backup", "run", "notes"])?;
         Ok(is_announced(home, "alpes", "keys")?.then_some(()))
@@ -218,11 +230,12 @@ fn the_kit_is_replaced(home: &Home) -> Result<()> {
     )
 }
 
-/// On the empty machine, with the stock restic.
+/// Joins the friends' folders on the empty machine, and reads the result with the stock restic.
 fn the_folders_are_joined(home: &Home) -> Result<()> {
     let neuf = home.lab.radiator("neuf")?;
     let path = |name: &str| neuf.dir().join(name).display().to_string();
     std::fs::write(path("paper"), home.run_on("salon", &["kit", "print", "-o", "words"])?)?;
+
     let mut folders = Vec::new();
     for friend in &FRIENDS[2..] {
         std::fs::create_dir(path(friend))?;
@@ -234,20 +247,24 @@ fn the_folders_are_joined(home: &Home) -> Result<()> {
         ensure!(copied.success());
         folders.push(path(&format!("{friend}/notes.spread")));
     }
+
     let out = path("joined");
     let paper = path("paper");
-    let said = home.expect_refusal_on("neuf", &["backup", "join", &out, &folders[0], &folders[1]])?;
-    ensure!(said.contains("needs the folders of 3 different friends"), "{said}");
-    // As an interrupted upload leaves it.
+    let printed = home.expect_refusal_on("neuf", &["backup", "join", &out, &folders[0], &folders[1]])?;
+    ensure!(printed.contains("needs the folders of 3 different friends"), "{printed}");
+
+    // An interrupted upload leaves such a file.
     std::fs::write(format!("{}/index/{}", folders[0], "0".repeat(64)), "left over")?;
     home.run_on("neuf", &["backup", "join", &out, &folders[0], &folders[1], &folders[2], "--kit", &paper])?;
+
     let shares = files(&PathBuf::from(&folders[0]).join("data"))?;
     std::fs::remove_file(&shares.iter().max_by_key(|(_, bytes)| *bytes).context("a share")?.0)?;
-    let said = home.expect_refusal_on(
+    let printed = home.expect_refusal_on(
         "neuf",
         &["backup", "join", &path("short"), &folders[0], &folders[1], &folders[2], "--kit", &paper],
     )?;
-    ensure!(said.contains("`restic check` has failed"), "{said}");
+    ensure!(printed.contains("`restic check` has failed"), "{printed}");
+
     let dump =
         format!("restic --no-cache -r {out} -p {out}.password dump latest /volumes/notes/second | sha256sum");
     let joined = neuf.run("sh", &["-c", &dump])?;
@@ -294,8 +311,9 @@ fn the_home_burns_down(home: &mut Home) -> Result<()> {
 
 fn a_friend_leaves_and_another_keeps_a_copy_too(home: &Home) -> Result<()> {
     let forget = ["backup", "forget", "notes", "--at", "alpes", "--yes"];
-    let said = home.expect_refusal_on("neuf", &forget)?;
-    ensure!(said.contains("alpes keeps a share"), "{said}");
+    let printed = home.expect_refusal_on("neuf", &forget)?;
+    ensure!(printed.contains("alpes keeps a share"), "{printed}");
+
     home.apply(&maison_yaml(&format!(
         "    backup: {{ every: 12h, retry: 5s, to: [port], spread: [{}] }}\n",
         FRIENDS[1..].join(", ")
@@ -304,6 +322,7 @@ fn a_friend_leaves_and_another_keeps_a_copy_too(home: &Home) -> Result<()> {
     let copy: u64 =
         files(&folder(home, "port")?.with_file_name("notes"))?.iter().map(|(_, bytes)| bytes).sum();
     ensure!(copy > 6_000_000, "the copy has {copy} bytes");
+
     home.run_on("neuf", &forget)?;
     ensure!(is_announced(home, "alpes", "snapshots")?, "alpes keeps its snapshots");
     Ok(())
@@ -321,18 +340,21 @@ fn is_announced(home: &Home, friend: &str, kind: &str) -> Result<bool> {
 }
 
 fn friends_are_removed(home: &Home) -> Result<()> {
-    let said = home.expect_refusal_on("neuf", &["friend", "rm", "alpes"])?;
+    let printed = home.expect_refusal_on("neuf", &["friend", "rm", "alpes"])?;
     ensure!(
-        said.contains("Without alpes, 4 friends have their shares of notes; a restore needs 3"),
-        "{said}"
+        printed.contains("Without alpes, 4 friends have their shares of notes; a restore needs 3"),
+        "{printed}"
     );
+
     for friend in &FRIENDS[..2] {
         home.run_on("neuf", &["friend", "rm", friend, "--yes"])?;
     }
-    let said = home.expect_refusal_on("neuf", &["friend", "rm", "lac", "--yes"])?;
-    ensure!(said.contains("lac is one of the last friends with shares of notes"), "{said}");
-    let said = home.expect_refusal_on("neuf", &["backup", "forget", "notes", "--at", "spread", "--yes"])?;
-    ensure!(said.contains("are still spread"), "{said}");
+    let printed = home.expect_refusal_on("neuf", &["friend", "rm", "lac", "--yes"])?;
+    ensure!(printed.contains("lac is one of the last friends with shares of notes"), "{printed}");
+    let printed =
+        home.expect_refusal_on("neuf", &["backup", "forget", "notes", "--at", "spread", "--yes"])?;
+    ensure!(printed.contains("are still spread"), "{printed}");
+
     home.apply(&maison_yaml(""))?;
     wait_for("the shares to be deleted", || {
         home.run_on("neuf", &["backup", "forget", "notes", "--at", "spread", "--yes"]).map(Some)

@@ -7,7 +7,7 @@ use thermidor_lab::Radiator;
 use thermidor_lab::home::Status;
 use thermidor_tests::homes::three_radiators::{RecordHome, SERVICE};
 
-const WAIT_S: u64 = 180;
+const TIMEOUT_S: u64 = 180;
 const MOUNT: &str = "$THERMIDOR_DATA/volumes/record/mnt";
 
 fn fsfreeze(radiator: &Radiator, option: &str, path: &str) -> Result<()> {
@@ -22,7 +22,7 @@ fn stall(home: &RecordHome, cause: impl FnOnce(&Radiator) -> Result<()>) -> Resu
     cause(home.radiator(&home.active()?)?)?;
 
     let runs_again = |status: &Status| epoch(status) > before && status.runs_on(SERVICE).is_some();
-    home.home.wait(WAIT_S, "the service to start again", runs_again)?;
+    home.home.wait(TIMEOUT_S, "the service to start again", runs_again)?;
     home.wait_for_lines(&home.service_address(), &home.round_prefix(), 20)?;
     home.active()
 }

@@ -1,5 +1,5 @@
-//! A radiator misses the summer, and then has to go on alone. Its database must come back with every commit that was backed
-//! up, and must not run on the spring's data meanwhile.
+//! A radiator misses the summer, and then has to go on alone. Its database must come back with every commit that
+//! was backed up, and must not run on the spring's data meanwhile.
 
 use super::database_restores::{IMAGE, options_with_databases};
 use anyhow::{Context, Result, ensure};
@@ -15,9 +15,10 @@ use thermidor_tests::homes::places::{UsbDisk, add_backup, expect, shell, typed};
 /// Each start prints the season of the data that it finds.
 const COMMAND: &str = r#"[ sh, -c, 'printf "found "; cat /data/season; exec database serve' ]"#;
 const MOUNTED: &str = "/run/disk";
-const PATIENCE: Duration = Duration::from_secs(240);
-const IN_SPRING: u64 = 5;
-const IN_SUMMER: u64 = 29;
+const TIMEOUT: Duration = Duration::from_secs(240);
+
+const SPRING_COMMITS: u64 = 5;
+const SUMMER_COMMITS: u64 = 29;
 
 /// A home with a database, and the ledger of its commits.
 struct Summer {
@@ -35,6 +36,7 @@ impl Summer {
         let lab = Lab::new(&format!("{test}-{}", std::process::id()), names, options_with_databases()?)?;
         let mut home = Home::new(lab, names[0]);
         home.form_with(&["--slow=3"])?;
+
         let radiators =
             String::from_iter(names.iter().map(|it| format!("  {it}: {{ heats: room, power: 250 }}\n")));
         home.apply(&format!(
@@ -53,7 +55,7 @@ impl Summer {
 
         let disk = UsbDisk::formatted(&home, "usb", "ext4")?;
         let mut summer = Self { home, disk, active, standby, committed: 0 };
-        summer.commit("spring", IN_SPRING)?;
+        summer.commit("spring", SPRING_COMMITS)?;
         let active = summer.home.lab.radiator(&summer.active)?;
         summer.disk.plug(active, MOUNTED)?;
         expect(add_backup(active, &[MOUNTED], "")?, true, "db at disk: done")?;
@@ -83,21 +85,21 @@ impl Summer {
 
     /// Waits until the standby's database answers. It must be sound, and have the commits 1 to `count` and no other.
     fn expect_commits(&self, count: u64) -> Result<()> {
-        let found = until(PATIENCE, "the database", || {
+        let ledger = until(TIMEOUT, "the database", || {
             std::thread::sleep(Duration::from_millis(500));
             Ok(self.in_db(&self.standby, "database ledger").ok())
         })?;
-        ensure!(found == format!("{count} 1 {count}"), "it has {found} instead of {count} commits");
+        ensure!(ledger == format!("{count} 1 {count}"), "it has {ledger} instead of {count} commits");
         Ok(())
     }
 
     /// The active radiator goes on alone and makes a backup. Then it dies, and the standby is switched on.
     fn pass(&mut self) -> Result<()> {
         self.home.lab.radiator(&self.standby)?.power_off()?;
-        until(PATIENCE, "the standby to be left behind", || {
+        until(TIMEOUT, "the standby to be left behind", || {
             Ok(in_sync(&self.home).ok().filter(|holders| !holders.contains(&self.standby)))
         })?;
-        self.commit("summer", IN_SUMMER)?;
+        self.commit("summer", SUMMER_COMMITS)?;
         expect(self.run(&["backup", "run", "db"])?, true, "done")?;
 
         self.home.lab.radiator(&self.active)?.power_off()?;
@@ -114,8 +116,8 @@ impl Summer {
         Ok(standby.unit("run", |unit| unit.up())?)
     }
 
-    fn await_status(&self, words: &str) -> Result<String> {
-        await_output(&self.home, &self.standby, &["status"], words)
+    fn await_status(&self, text: &str) -> Result<String> {
+        await_output(&self.home, &self.standby, &["status"], text)
     }
 
     /// Waits for the question about the disk, which is still at the dead radiator.
@@ -137,7 +139,8 @@ impl Summer {
         self.await_status("which is on again")?;
         returned.engine_ready()?;
         self.home.run_on(&self.active, &["join", self.home.run_here(&["invite"])?.trim()])?;
-        until(PATIENCE, "its new replica", || {
+
+        until(TIMEOUT, "its new replica", || {
             Ok(in_sync(&self.home).ok().filter(|holders| holders.contains(&self.active)))
         })?;
         Ok(returned.paths()?.data.join("volumes/former.1/rows/image").try_exists()?)
@@ -174,8 +177,9 @@ fn a_rescue_after_the_summer_restores_the_newer_backup_and_sets_the_replica_asid
     // The rescued home can back up, although it knew neither the disk's head nor its backups.
     expect(summer.run(&["backup", "run"])?, true, "db at disk: done")?;
     expect(summer.run(&["backup", "ls", "db"])?, true, "before the rescue")?;
+
     expect(summer.run(&["restore", "db", "--yes", "--undo"])?, true, "the files from before the restore")?;
-    summer.expect_commits(IN_SPRING)?;
+    summer.expect_commits(SPRING_COMMITS)?;
     expect(summer.run(&["restore", "db", "--yes", "--undo"])?, true, "the restored files")?;
     summer.expect_commits(summer.committed)?;
 
@@ -187,7 +191,7 @@ fn a_rescue_after_the_summer_restores_the_newer_backup_and_sets_the_replica_asid
 fn a_promotion_restores_the_newer_backup() -> Result<()> {
     let mut summer = Summer::begin("summer-promote", "mariadb", &["salon", "bureau", "cave"])?;
     summer.pass()?;
-    until(PATIENCE, "the promotion", || {
+    until(TIMEOUT, "the promotion", || {
         std::thread::sleep(Duration::from_secs(2));
         Ok(summer.home.run_here(&["volume", "promote", "rows", &summer.standby, "--accept-loss"]).ok())
     })?;
@@ -203,23 +207,24 @@ fn a_person_chooses_between_a_replica_and_a_backup_that_both_have_commits_of_the
     summer.rescue()?;
     summer.await_question()?;
     expect(summer.run(&["restore", "db", "--yes", "--cancel"])?, true, "starts on its replica")?;
-    summer.expect_commits(IN_SPRING)?;
-    summer.in_db(&summer.standby, &format!("database commit {0} {0}", IN_SPRING + 1))?;
+    summer.expect_commits(SPRING_COMMITS)?;
+    summer.in_db(&summer.standby, &format!("database commit {0} {0}", SPRING_COMMITS + 1))?;
 
     // The daemon is stopped first, so that it makes no backup of the spring's line.
     let standby = summer.home.lab.radiator(&summer.standby)?;
     standby.unit("run", |unit| unit.down())??;
     summer.plug_in()?;
     summer.rescue()?;
+
     let status = summer.await_status("both have writes of their own")?;
     let (_, rest) = status.split_once("thermidor restore db --snapshot ").context("the command")?;
     expect(summer.run(&["restore", "db", "--yes", "--snapshot", &rest[..8]])?, true, "the restored files")?;
     summer.expect_commits(summer.committed)?;
     expect(summer.run(&["restore", "db", "--yes", "--undo"])?, true, "the files from before the restore")?;
-    summer.expect_commits(IN_SPRING + 1)
+    summer.expect_commits(SPRING_COMMITS + 1)
 }
 
-/// The replica's files leave no room for the backup's. The rescued home says so, and waits.
+/// The replica's files leave no room for the backup's. The rescued home reports that, and waits.
 fn rescued_without_room(test: &str) -> Result<Summer> {
     let mut summer = Summer::begin(test, "wal", &["salon", "bureau"])?;
     summer.in_db(&summer.active, "head -c 130m /dev/urandom > /data/photos; sync -f /data")?;
@@ -255,7 +260,7 @@ fn without_room_for_the_newer_backup_a_person_can_enlarge_the_volume() -> Result
 fn without_room_for_the_newer_backup_a_person_can_choose_the_replica() -> Result<()> {
     let summer = rescued_without_room("summer-full")?;
     expect(summer.run(&["restore", "db", "--yes", "--cancel"])?, true, "starts on its replica")?;
-    summer.expect_commits(IN_SPRING)?;
+    summer.expect_commits(SPRING_COMMITS)?;
     expect(summer.run(&["backup", "ls", "db"])?, true, "before the rescue").map(drop)
 }
 

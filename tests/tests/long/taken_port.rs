@@ -18,23 +18,26 @@ fn a_port_that_another_program_has_is_named_with_that_program() {
     let listen = |name| home.radiator(name).unwrap().on_network(|| TcpListener::bind("0.0.0.0:8080"));
     let listeners = RADIATORS.map(|name| listen(name).unwrap().unwrap());
     let this_program = std::fs::read_to_string("/proc/self/comm").unwrap();
-    let names_it = |text: &str| text.contains("port 8080") && text.contains(this_program.trim());
+    let names_program = |text: &str| text.contains("port 8080") && text.contains(this_program.trim());
 
     let salon = home.radiator("salon").unwrap();
     let file = salon.dir().join("web.yaml");
     let declared = home.home.run_here(&["home-yaml"]).unwrap();
     std::fs::write(&file, declared.replace("services:\n", &format!("services:\n{WEB}"))).unwrap();
     let applied = salon.thermidor(&["apply", "--yes", &file.to_string_lossy()], 60).unwrap();
-    assert!(applied.status.success() && names_it(&String::from_utf8_lossy(&applied.stderr)), "{applied:?}");
+    assert!(
+        applied.status.success() && names_program(&String::from_utf8_lossy(&applied.stderr)),
+        "{applied:?}"
+    );
 
     home.home
         .wait(30, "status to name the program", |s| {
             s.service("web").is_some_and(|web| web.state == ServiceState::Sick)
-                && s.radiators.iter().all(|radiator| radiator.troubles.iter().any(|text| names_it(text)))
+                && s.radiators.iter().all(|radiator| radiator.troubles.iter().any(|text| names_program(text)))
         })
         .unwrap();
     let findings = home.home.expect_refusal_on("bureau", &["doctor"]).unwrap();
-    assert!(names_it(&findings), "{findings}");
+    assert!(names_program(&findings), "{findings}");
 
     drop(listeners);
     home.home
@@ -79,6 +82,7 @@ fn the_address_and_the_service_leave_a_taken_port(home: &RecordHome) {
                 && s.address_holder().is_some_and(|holder| holder != taken)
         })
         .unwrap();
+
     home.declare(&wiki).unwrap();
     home.home.wait(60, "the service to leave", |s| s.runs_on("wiki").is_some_and(|on| on != taken)).unwrap();
     // For a moment its container there is not ready either.
@@ -95,6 +99,7 @@ fn a_port_that_is_taken_at_the_address_makes_its_service_sick(home: &RecordHome)
     let _listeners = RADIATORS.map(|name| take_port(home, name, if name == holder { 8082 } else { 8083 }));
     let shop = format!("{}    place: {{ never: [ {holder} ] }}\n", service("shop", 8082));
     home.declare(&format!("{shop}{}", service("talk", 8083))).unwrap();
+
     let is_sick = |s: &Status| s.service("shop").is_some_and(|shop| shop.state == ServiceState::Sick);
     let before = home.home.wait(60, "shop to be sick", is_sick).unwrap();
     std::thread::sleep(Duration::from_millis(PORT_BLOCKED_TIMEOUT_MS + 2_000));
@@ -109,17 +114,20 @@ fn a_service_with_restart_no_stays_ended(home: &RecordHome) {
         "  task:\n    image: thermidor/record:1\n    command: [ sleep, \"2\" ]\n    restart: \"no\"\n",
     )
     .unwrap();
+
     let ended_in = |s: &Status| {
         s.service("task")
             .filter(|task| task.state == ServiceState::Down && task.active.is_some())
             .map(|task| task.epoch)
     };
     let epoch = ended_in(&home.home.wait(60, "task to end", |s| ended_in(s).is_some()).unwrap());
-    // Longer than the first pause before a restart, and shorter than the run that would follow.
+
+    // The wait is longer than the first delay before a restart, and shorter than the run that would follow.
     std::thread::sleep(Duration::from_millis(1_500));
     let later = home.home.wait(30, "a leader", |s| s.quorum).unwrap();
     assert_eq!(ended_in(&later), epoch);
-    assert!(!later.warnings.iter().any(|words| words.contains("task has ended")), "{:?}", later.warnings);
+    assert!(!later.warnings.iter().any(|warning| warning.contains("task has ended")), "{:?}", later.warnings);
+
     home.home.run_here(&["service", "restart", "task"]).unwrap();
     home.home.wait(60, "task to run and end again", |s| ended_in(s) > epoch).unwrap();
 }

@@ -14,7 +14,8 @@ fn screens(page: &str) -> Vec<&str> {
     page.split("salon# thermidor status\n").skip(1).map(|rest| rest.split("```").next().unwrap()).collect()
 }
 
-/// Without what differs between two runs: times, watts, addresses, and so the widths of columns.
+/// Returns a screen's words without what differs between two runs: times, watts, addresses, and so the widths of
+/// columns.
 fn words(screen: &str) -> Vec<String> {
     let is_date = |word: &&str| word.len() == 10 && word.replace('-', "").parse::<u32>().is_ok();
     let all = screen.lines().filter(|line| !line.contains("~ marks")).flat_map(str::split_whitespace);
@@ -29,13 +30,13 @@ fn words(screen: &str) -> Vec<String> {
 
 fn shows(home: &Home, wanted: &str) {
     let mut last = String::new();
-    let look = || {
+    let poll = || {
         std::thread::sleep(Duration::from_millis(500));
         last = String::from_utf8_lossy(&home.lab.radiator("salon")?.thermidor(&["status"], 60)?.stdout)
             .into_owned();
         Ok((words(&last) == words(wanted)).then_some(()))
     };
-    let shown = until(Duration::from_secs(120), "the screen of the tutorial", look);
+    let shown = until(Duration::from_secs(120), "the screen of the tutorial", poll);
     assert!(shown.is_ok(), "the tutorial has\n{wanted}\nbut the home shows\n{last}");
 }
 
@@ -43,6 +44,7 @@ fn shows(home: &Home, wanted: &str) {
 fn the_first_home_looks_as_the_tutorial_and_the_readme_show_it() {
     let [healthy, unplugged] = screens(TUTORIAL)[..] else { panic!("the tutorial has other screens") };
     assert_eq!(screens(README), [unplugged]);
+
     let options = thermidor_tests::options(&home_images()).unwrap();
     let lab = Lab::new(&format!("tutorial-{}", std::process::id()), &["salon", "bureau", "cave"], options);
     let home = Home::new(lab.unwrap(), "salon");
@@ -55,6 +57,7 @@ fn the_first_home_looks_as_the_tutorial_and_the_readme_show_it() {
     let added =
         salon.thermidor(&[&["add", "mail", "--file", file.to_str().unwrap()], &answers[..]].concat(), 300);
     assert!(added.as_ref().unwrap().status.success(), "{added:?}");
+
     home.wait(240, "a copy on cave", |s| s.in_sync("cave")).unwrap();
     home.run_here(&["move", "mail", "cave"]).unwrap();
     shows(&home, healthy);
@@ -69,13 +72,13 @@ fn the_first_home_looks_as_the_tutorial_and_the_readme_show_it() {
 
     home.lab.radiator("cave").unwrap().power_on().unwrap();
     let verdict = healthy.lines().next().unwrap();
-    let whole = Duration::from_secs(240);
+    let timeout = Duration::from_secs(240);
     let is_back = || {
         std::thread::sleep(Duration::from_millis(500));
-        let said = salon.thermidor(&["status", "--check"], 60)?;
-        let lacks_only_a_backup = String::from_utf8_lossy(&said.stderr).contains(": mail has no backup");
-        Ok((lacks_only_a_backup && said.stdout.starts_with(verdict.as_bytes())).then_some(()))
+        let checked = salon.thermidor(&["status", "--check"], 60)?;
+        let lacks_only_a_backup = String::from_utf8_lossy(&checked.stderr).contains(": mail has no backup");
+        Ok((lacks_only_a_backup && checked.stdout.starts_with(verdict.as_bytes())).then_some(()))
     };
-    until(whole, "the first line to be as before", is_back).unwrap();
+    until(timeout, "the first line to be as before", is_back).unwrap();
     home.lab.ensure_no_panic().unwrap();
 }

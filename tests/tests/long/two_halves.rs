@@ -21,6 +21,7 @@ fn form<const N: usize>(test: &str, mut names: [&'static str; N]) -> Result<(Hom
     home.apply(&format!(
         "home: maison\nradiators:\n{radiators}services:\n{MAIL_SERVICE}volumes:\n{MAIL_VOLUME}"
     ))?;
+
     deliver(&home, "before", "")?;
     let status = home.wait(180, "mail on a voter", |s| {
         s.runs_on("mail").and_then(|name| s.member(name)).is_some_and(|it| it.votes)
@@ -43,13 +44,16 @@ fn rescue(home: &Home) -> Result<()> {
 fn bring_back(home: &Home, name: &str) -> Result<Vec<String>> {
     let radiator = home.lab.radiator(name)?;
     let here = home.current_radiator();
-    let told = format!("without the machine at {}, which is on again", radiator.address());
-    await_output(home, here, &["status"], &told)?;
-    await_output(home, here, &["events"], &told)?;
+    let notice = format!("without the machine at {}, which is on again", radiator.address());
+    await_output(home, here, &["status"], &notice)?;
+    await_output(home, here, &["events"], &notice)?;
+
     radiator.engine_ready()?;
     home.run_on(name, &["join", home.run_here(&["invite"])?.trim()])?;
     let status = await_output(home, here, &["status"], "former.1/mail may have data that the home lacks")?;
-    ensure!(!status.contains(&told), "{status}");
+    ensure!(!status.contains(&notice), "{status}");
+
+    // The commands come from the manual itself.
     let manual = include_str!("../../../docs/guides/troubleshooting.md");
     let section = manual
         .split("## ")
@@ -62,6 +66,7 @@ fn bring_back(home: &Home, name: &str) -> Result<Vec<String>> {
     home.wait(60, "the reminder to end", |s| {
         s.member(name).is_some_and(|it| !it.troubles.concat().contains("former.1"))
     })?;
+
     let inbox = imap(home, &["SELECT INBOX", "FETCH 1:* BODY.PEEK[HEADER]"])?;
     Ok(inbox.lines().filter_map(|line| Some(line.strip_prefix("Subject: ")?.to_owned())).collect())
 }
@@ -73,10 +78,12 @@ fn mail_that_the_old_voter_accepts_after_a_rescue_is_brought_back() -> Result<()
     home.switch_to(other);
     rescue(&home)?;
     deliver(&home, "rescued", "")?;
+
     home.lab.radiator(other)?.power_off()?;
     home.lab.radiator(voter)?.power_on()?;
     home.switch_to(voter);
     deliver(&home, "hidden", "")?;
+
     home.lab.radiator(other)?.power_on()?;
     home.switch_to(other);
     assert_eq!(bring_back(&home, voter)?, ["before", "rescued", "hidden"]);
@@ -86,6 +93,7 @@ fn mail_that_the_old_voter_accepts_after_a_rescue_is_brought_back() -> Result<()
 #[test]
 fn a_disk_that_is_put_back_while_the_only_voter_is_away_costs_neither_half_its_mail() -> Result<()> {
     let (mut home, [voter, restored, outdated]) = form("halves", ["salon", "bureau", "ballon"])?;
+    // Keep a copy of one radiator's disk.
     let disk = home.lab.radiator(restored)?.dir().join("disk");
     let spring = disk.with_extension("spring");
     home.lab.radiator(outdated)?.power_off()?;
@@ -93,6 +101,7 @@ fn a_disk_that_is_put_back_while_the_only_voter_is_away_costs_neither_half_its_m
     output(Command::new("cp").arg("--sparse=always").args([&disk, &spring]))?;
     home.lab.radiator(restored)?.power_on()?;
     home.wait(120, "a majority", |s| s.quorum && s.runs_on("mail").is_some())?;
+
     for name in [outdated, restored] {
         home.run_here(&["off", name, "--power-off", "--yes"])?;
     }
@@ -101,6 +110,7 @@ fn a_disk_that_is_put_back_while_the_only_voter_is_away_costs_neither_half_its_m
     })?;
     home.lab.radiator(restored)?.power_off()?;
     deliver(&home, "summer", "")?;
+
     // With a higher epoch than the other half's, its replica looks like the later one.
     for _ in 0..3 {
         home.lab.radiator(voter)?.power_off()?;
@@ -108,16 +118,19 @@ fn a_disk_that_is_put_back_while_the_only_voter_is_away_costs_neither_half_its_m
         imap(&home, &[])?;
     }
 
+    // The old disk is put back, and the other two run as a home of their own.
     home.lab.cut_all(voter)?;
     std::fs::rename(&spring, &disk)?;
     [restored, outdated].iter().try_for_each(|name| home.lab.radiator(name)?.power_on())?;
     home.switch_to(restored);
     deliver(&home, "hidden", "")?;
     home.wait(120, "its replica", |s| s.in_sync(restored))?;
+
     home.lab.heal()?;
     for name in [voter, restored, outdated] {
         await_output(&home, name, &["status"], "the home has run as two halves")?;
     }
+
     // A resync would have begun by then.
     std::thread::sleep(std::time::Duration::from_secs(10));
     home.switch_to(voter);

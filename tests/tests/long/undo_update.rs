@@ -1,5 +1,5 @@
-//! The monthly accident: an update spoils an app. It is undone by its snapshot, and after a reboot and a failover by its
-//! backup. A version that fails gets no client, and one that a client has written to waits for a person.
+//! The monthly accident: an update spoils an app. It is undone by its snapshot, and after a reboot and a failover
+//! by its backup. A version that fails gets no client, and one that a client has written to waits for a person.
 
 use super::remedies::household::verdict;
 use anyhow::{Context, Result, ensure};
@@ -88,6 +88,7 @@ impl Household {
             "notes/compose.yaml",
             &format!("services: {{ web: {{ {part} }} }}\nvolumes: {{ data: }}\n"),
         )?;
+
         declare_apps(home, &["notes: { compose: ./apps/notes, size: 64m, web: notes.lan }"])?;
         wait_until_whole(home, APP)?;
         household.shows("1 has edition 1;")?;
@@ -145,8 +146,8 @@ impl Household {
                 })?;
                 client()
             });
-            let said = self.update_to(edition, flags)?;
-            Ok((said, client.join().expect("the client has panicked")?))
+            let outcome = self.update_to(edition, flags)?;
+            Ok((outcome, client.join().expect("the client has panicked")?))
         })
     }
 
@@ -161,67 +162,70 @@ impl Household {
     }
 }
 
-fn a_good_update_is_undone_by_its_snapshot(it: &Household) -> Result<()> {
-    expect(it.update_to("2", "--wait 2s")?, true, "For a week, `thermidor update notes --undo`")?;
-    it.post("late")?;
-    expect(it.run("update notes --undo")?, false, "--yes")?;
-    expect(it.run("update notes --undo --yes")?, true, "notes went back")?;
-    it.shows("1 has edition 1;")?;
-    assert_eq!(it.set_aside(1)?, "edition 1;edition 2;late;");
-    expect(it.run("update notes --undo --yes")?, false, "no update that can be undone")
+fn a_good_update_is_undone_by_its_snapshot(household: &Household) -> Result<()> {
+    expect(household.update_to("2", "--wait 2s")?, true, "For a week, `thermidor update notes --undo`")?;
+    household.post("late")?;
+    expect(household.run("update notes --undo")?, false, "--yes")?;
+    expect(household.run("update notes --undo --yes")?, true, "notes went back")?;
+    household.shows("1 has edition 1;")?;
+    assert_eq!(household.set_aside(1)?, "edition 1;edition 2;late;");
+    expect(household.run("update notes --undo --yes")?, false, "no update that can be undone")
 }
 
-fn the_page_has_a_button_for_it(it: &Household) -> Result<()> {
+fn the_page_has_a_button_for_it(household: &Household) -> Result<()> {
     const BUTTON: &str = "Undo the last update";
-    let link = link_path(&page_command(&it.home, &[])?, "https")?;
-    let at = it.home.lab.radiator(SEAT)?.address();
-    let admin = eventually("a login", || PageClient::secure(&it.home, at)?.logged_in(&link))?;
-    let screen = || admin.get("/apps/notes").map(|answer| answer.body);
+    let link = link_path(&page_command(&household.home, &[])?, "https")?;
+    let at = household.home.lab.radiator(SEAT)?.address();
+    let admin = eventually("a login", || PageClient::secure(&household.home, at)?.logged_in(&link))?;
+    let screen = || admin.get("/apps/notes").map(|response| response.body);
     ensure!(!screen()?.contains(BUTTON));
 
-    expect(it.update_to("regretted", "--wait 2s")?, true, "notes was updated")?;
+    expect(household.update_to("regretted", "--wait 2s")?, true, "notes was updated")?;
     let shown = screen()?;
-    ensure!([BUTTON, "Memory", "Disk space"].iter().all(|words| shown.contains(words)), "{shown}");
+    ensure!([BUTTON, "Memory", "Disk space"].iter().all(|text| shown.contains(text)), "{shown}");
     admin.form("/do", &[("deed", &json!(PageAction::UndoUpdate { service: APP.parse()? }).to_string())])?;
-    it.shows("1 has edition 1;")?;
-    it.home.wait(60, "the update to end", |status| status.runs_on(APP).is_some())?;
+    household.shows("1 has edition 1;")?;
+    household.home.wait(60, "the update to end", |status| status.runs_on(APP).is_some())?;
     ensure!(!screen()?.contains(BUTTON));
     Ok(())
 }
 
-fn failing_versions_go_back_without_a_client(it: &Household) -> Result<()> {
+fn failing_versions_go_back_without_a_client(household: &Household) -> Result<()> {
     // The command would be ended long before that timeout.
-    expect(it.update_to("crashes", "--timeout 1h")?, false, "notes went back")?;
-    it.shows("1 has edition 1;")?;
+    expect(household.update_to("crashes", "--timeout 1h")?, false, "notes went back")?;
+    household.shows("1 has edition 1;")?;
 
-    let (said, answer) = it.update_with_client("errors", "--timeout 10s", || it.post("patient"))?;
-    expect(said, false, "https://notes.lan/ answers only with HTTP 500")?;
-    assert_eq!(answer, "1 has edition 1;patient;");
+    let (outcome, response) =
+        household.update_with_client("errors", "--timeout 10s", || household.post("patient"))?;
+    expect(outcome, false, "https://notes.lan/ answers only with HTTP 500")?;
+    assert_eq!(response, "1 has edition 1;patient;");
     Ok(())
 }
 
-fn a_version_with_a_clients_write_waits_for_a_person(it: &Household) -> Result<()> {
-    let (said, answer) = it.update_with_client("fragile", "--wait 1m", || it.post("confirmed"))?;
-    assert_eq!(answer, "fragile has edition 1;patient;edition fragile;confirmed;");
-    ensure!(said.1.contains("clients may have written"), "{}", said.1);
-    expect(said, false, "notes stays on the new version")?;
+fn a_version_with_a_clients_write_waits_for_a_person(household: &Household) -> Result<()> {
+    let (outcome, response) =
+        household.update_with_client("fragile", "--wait 1m", || household.post("confirmed"))?;
+    assert_eq!(response, "fragile has edition 1;patient;edition fragile;confirmed;");
+    ensure!(outcome.1.contains("clients may have written"), "{}", outcome.1);
+    expect(outcome, false, "notes stays on the new version")?;
 
-    expect(it.run("update notes --undo --yes")?, true, "notes went back")?;
-    it.shows("1 has edition 1;patient;")?;
-    assert_eq!(it.set_aside(1)?, "edition 1;patient;edition fragile;confirmed;");
-    assert_eq!(it.set_aside(5)?, "edition 1;edition 2;late;");
-    verdict(&it.home, "all sets to be named", |it| {
+    expect(household.run("update notes --undo --yes")?, true, "notes went back")?;
+    household.shows("1 has edition 1;patient;")?;
+    assert_eq!(household.set_aside(1)?, "edition 1;patient;edition fragile;confirmed;");
+    assert_eq!(household.set_aside(5)?, "edition 1;edition 2;late;");
+    verdict(&household.home, "all sets to be named", |it| {
         it.problems.iter().any(|it| it.to_string().contains("5 sets"))
     })?;
     Ok(())
 }
 
-fn after_reboots_and_a_failover_the_backup_serves(it: &Household) -> Result<()> {
-    let Household { home, registry, .. } = it;
+fn after_reboots_and_a_failover_the_backup_serves(household: &Household) -> Result<()> {
+    let Household { home, registry, .. } = household;
     move_app(home, APP, "bureau")?;
-    it.post("just before")?;
-    expect(it.update_to("3", "--wait 2s")?, true, "notes was updated")?;
-    it.post("since")?;
+    household.post("just before")?;
+    expect(household.update_to("3", "--wait 2s")?, true, "notes was updated")?;
+    household.post("since")?;
+
     let state: State = client::call(&home.lab.radiator(SEAT)?.paths()?, request::State)?;
     let before_update = &state.updates[APP].backup_to_go_back_to().context("its backup")?.named.snapshot;
 
@@ -238,29 +242,29 @@ fn after_reboots_and_a_failover_the_backup_serves(it: &Household) -> Result<()> 
     move_app(home, APP, SEAT)?;
     assert_eq!(radiator_of(home, APP)?.name(), SEAT);
 
-    expect(it.run("update notes --undo --yes")?, true, "now has the restored files")?;
-    it.shows("1 has edition 1;patient;just before;")?;
-    assert_eq!(it.set_aside(1)?, "edition 1;patient;just before;edition 3;since;");
+    expect(household.run("update notes --undo --yes")?, true, "now has the restored files")?;
+    household.shows("1 has edition 1;patient;just before;")?;
+    assert_eq!(household.set_aside(1)?, "edition 1;patient;just before;edition 3;since;");
 
-    expect(it.run("restore notes --undo")?, true, "now has the files from before")?;
-    it.shows("3 has edition 1;patient;just before;edition 3;since;")?;
+    expect(household.run("restore notes --undo")?, true, "now has the files from before")?;
+    household.shows("3 has edition 1;patient;just before;edition 3;since;")?;
 
     // Going back once more needs no decision about the files that are set aside.
     expect(
-        it.run(&format!("restore notes --yes --snapshot {before_update}"))?,
+        household.run(&format!("restore notes --yes --snapshot {before_update}"))?,
         true,
         "now has the restored files",
     )?;
-    it.shows("1 has edition 1;patient;just before;")?;
-    expect(it.run("restore notes --undo")?, true, "now has the files from before")?;
-    it.shows("3 has edition 1;patient;just before;edition 3;since;")?;
-    expect(it.run("restore notes --keep --yes")?, true, "Done")
+    household.shows("1 has edition 1;patient;just before;")?;
+    expect(household.run("restore notes --undo")?, true, "now has the files from before")?;
+    household.shows("3 has edition 1;patient;just before;edition 3;since;")?;
+    expect(household.run("restore notes --keep --yes")?, true, "Done")
 }
 
-fn a_restore_asks_if_its_image_is_gone(it: &Household) -> Result<()> {
-    let Household { home, registry, .. } = it;
+fn a_restore_asks_if_its_image_is_gone(household: &Household) -> Result<()> {
+    let Household { home, registry, .. } = household;
     registry.serve(home.lab.radiator(SEAT)?)?;
-    expect(it.run("backup run notes")?, true, "done")?;
+    expect(household.run("backup run notes")?, true, "done")?;
     let listed: serde_json::Value =
         serde_json::from_str(&home.run_here(&["backup", "ls", APP, "-o", "json"])?)?;
     let newest = listed["items"].as_array().and_then(|all| all.last()).context("there is no backup")?;
@@ -270,8 +274,8 @@ fn a_restore_asks_if_its_image_is_gone(it: &Household) -> Result<()> {
     // No update begins without its backup, unless a person says so.
     let nas = home.lab.radiator("nas")?;
     shell(nas, "kill -KILL $(cat /run/server.pid)")?;
-    expect(it.update_to("4", "--wait 2s")?, false, "With `--no-backup`")?;
-    expect(it.update_to("4", "--wait 2s --no-backup")?, true, "there is no way back after a day")?;
+    expect(household.update_to("4", "--wait 2s")?, false, "With `--no-backup`")?;
+    expect(household.update_to("4", "--wait 2s --no-backup")?, true, "there is no way back after a day")?;
     BackupServer::Rest.start(nas, "/run/place")?;
 
     registry.withdraw();
@@ -280,26 +284,26 @@ fn a_restore_asks_if_its_image_is_gone(it: &Household) -> Result<()> {
         shell(home.lab.radiator(name)?, &unused)?;
     }
 
-    expect(it.run(&restore)?, false, "--keep-images")?;
-    it.shows("4 has edition 1;patient;just before;edition 3;since;edition 4;")?;
-    it.post("after the backup")?;
-    expect(it.run(&format!("{restore} --keep-images"))?, true, "now has the restored files")?;
-    it.shows("4 has edition 1;patient;just before;edition 3;since;edition 4;")
+    expect(household.run(&restore)?, false, "--keep-images")?;
+    household.shows("4 has edition 1;patient;just before;edition 3;since;edition 4;")?;
+    household.post("after the backup")?;
+    expect(household.run(&format!("{restore} --keep-images"))?, true, "now has the restored files")?;
+    household.shows("4 has edition 1;patient;just before;edition 3;since;edition 4;")
 }
 
-fn a_recovery_takes_the_tag_if_its_image_is_gone(it: &mut Household) -> Result<()> {
-    expect(it.run("backup run")?, true, "done")?;
-    let words = write_words(&it.home)?;
+fn a_recovery_takes_the_tag_if_its_image_is_gone(household: &mut Household) -> Result<()> {
+    expect(household.run("backup run")?, true, "done")?;
+    let words = write_words(&household.home)?;
     for name in MAISON {
-        it.home.lab.radiator(name)?.power_off()?;
+        household.home.lab.radiator(name)?.power_off()?;
     }
 
-    it.home.lab.add("neuf")?.engine_ready()?;
-    it.registry.serve(it.home.lab.radiator("neuf")?)?;
-    it.publish("5")?;
-    recover(&mut it.home, &words, &it.place, LOGIN_PASSWORD)?;
-    it.door = "neuf";
-    it.shows("5 has edition 1;patient;just before;edition 3;since;edition 4;edition 5;")
+    household.home.lab.add("neuf")?.engine_ready()?;
+    household.registry.serve(household.home.lab.radiator("neuf")?)?;
+    household.publish("5")?;
+    recover(&mut household.home, &words, &household.place, LOGIN_PASSWORD)?;
+    household.door = "neuf";
+    household.shows("5 has edition 1;patient;just before;edition 3;since;edition 4;edition 5;")
 }
 
 #[test]

@@ -13,7 +13,7 @@ use thermidor_lab::{CLIENT, switch};
 use thermidor_tests::homes::agreement::Sight;
 use thermidor_tests::homes::three_radiators::RecordHome;
 
-const PATIENCE: Duration = Duration::from_secs(240);
+const TIMEOUT: Duration = Duration::from_secs(240);
 
 /// The path with its query, and the body of each request.
 type Requests = Arc<Mutex<Vec<(String, String)>>>;
@@ -22,8 +22,8 @@ pub(super) fn server(home: &Home) -> (SocketAddr, Requests) {
     let listener = home.lab.as_client(|| TcpListener::bind((switch::address(CLIENT), 0))).unwrap().unwrap();
     let address = listener.local_addr().unwrap();
     let requests = Requests::default();
-    let heard = requests.clone();
-    let answer = move |mut stream: &TcpStream| -> io::Result<()> {
+    let recorded = requests.clone();
+    let handle = move |mut stream: &TcpStream| -> io::Result<()> {
         let mut reader = BufReader::new(stream);
         let head: Vec<String> =
             (&mut reader).lines().map_while(Result::ok).take_while(|it| !it.is_empty()).collect();
@@ -31,23 +31,24 @@ pub(super) fn server(home: &Home) -> (SocketAddr, Requests) {
         let mut body = String::new();
         reader.take(length.unwrap_or(0)).read_to_string(&mut body)?;
         let path = head.first().and_then(|line| line.split(' ').nth(1)).unwrap_or_default().to_owned();
-        heard.lock().push((path, body));
+        recorded.lock().push((path, body));
         write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: 0\r\nconnection: close\r\n\r\n")
     };
+
     std::thread::spawn(move || {
-        for failed in listener.incoming().filter_map(|stream| stream.and_then(|it| answer(&it)).err()) {
+        for failed in listener.incoming().filter_map(|stream| stream.and_then(|it| handle(&it)).err()) {
             eprintln!("a client of {address} has gone: {failed}");
         }
     });
     (address, requests)
 }
 
-fn soon(what: &str, is_so: impl Fn() -> bool) {
-    let looked = || {
+fn wait_until(what: &str, condition: impl Fn() -> bool) {
+    let poll = || {
         std::thread::sleep(Duration::from_millis(500));
-        Ok(is_so().then_some(()))
+        Ok(condition().then_some(()))
     };
-    until(PATIENCE, what, looked).unwrap();
+    until(TIMEOUT, what, poll).unwrap();
 }
 
 /// Waits until the verdict on salon is so, and a client finds the same.
@@ -59,14 +60,14 @@ fn agrees(record: &RecordHome, level: Level, exit_code: i32) -> Verdict {
     sight.unwrap().verdict
 }
 
-/// Runs `thermidor edit` on a radiator that has no home.yaml, with an editor that appends this.
+/// Runs `thermidor edit` on a radiator that has no home.yaml, with an editor that appends `lines`.
 fn append_by_edit(home: &Home, lines: &str) {
     let bureau = home.lab.radiator("bureau").unwrap();
     let more = bureau.dir().join("more.yaml");
     std::fs::write(&more, lines).unwrap();
     let mut edit = bureau.thermidor_command(&["edit", "--yes"], 60).unwrap();
-    let said = edit.env("VISUAL", format!("cat {} >>", more.display())).output().unwrap();
-    assert!(said.status.success(), "{said:?}");
+    let printed = edit.env("VISUAL", format!("cat {} >>", more.display())).output().unwrap();
+    assert!(printed.status.success(), "{printed:?}");
 }
 
 #[test]
@@ -82,11 +83,14 @@ fn a_heater_counts_as_far_as_its_plug_reports_heat() {
         reported.display()
     ))
     .unwrap();
+
     let shows = |what: &str, wanted: &dyn Fn(&Member) -> bool| {
-        home.wait(PATIENCE.as_secs(), what, |status| wanted(&status.radiators[0])).unwrap();
+        home.wait(TIMEOUT.as_secs(), what, |status| wanted(&status.radiators[0])).unwrap();
     };
     shows("the missing report", &|salon| salon.troubles.iter().any(|it| it.contains("`element.reports`")));
-    soon("the plug to be switched on", || requests.lock().iter().any(|(path, _)| path.starts_with("/on?")));
+    wait_until("the plug to be switched on", || {
+        requests.lock().iter().any(|(path, _)| path.starts_with("/on?"))
+    });
     for (report, watts) in [("940", 940.0), ("0", 0.0), ("on", 1000.0), ("off", 0.0)] {
         std::fs::write(&reported, report).unwrap();
         shows(report, &|salon| salon.heat.as_ref().is_some_and(|heat| heat.given.element == watts));
@@ -99,8 +103,8 @@ fn each_failure_is_in_the_verdict_and_is_sent_once_when_it_begins_and_when_it_en
     record.home.switch_to("salon");
     let home = &record.home;
     let (address, requests) = server(home);
-    let count = |path: &str, words: &str| {
-        requests.lock().iter().filter(|(to, body)| to.starts_with(path) && body.contains(words)).count()
+    let count = |path: &str, text: &str| {
+        requests.lock().iter().filter(|(to, body)| to.starts_with(path) && body.contains(text)).count()
     };
     let is_safe = |sight: &Sight| {
         sight.is_healthy()
@@ -109,6 +113,7 @@ fn each_failure_is_in_the_verdict_and_is_sent_once_when_it_begins_and_when_it_en
     let healthy = record.agrees("a new home", is_safe).unwrap().verdict;
     assert_eq!(healthy.to_do.len(), 2, "{healthy:?}");
 
+    // Notifications are set up.
     let old = home.lab.radiator("salon").unwrap().dir().join("old.yaml");
     std::fs::write(&old, home.run_here(&["home-yaml"]).unwrap()).unwrap();
     home.set_secret("topic", &format!("http://{address}/topic")).unwrap();
@@ -121,33 +126,36 @@ fn each_failure_is_in_the_verdict_and_is_sent_once_when_it_begins_and_when_it_en
             url("beat"),
         ),
     );
-    soon("nothing to be left to do", || agrees(&record, Level::Good, 0).to_do.is_empty());
-    let said = home
+
+    wait_until("nothing to be left to do", || agrees(&record, Level::Good, 0).to_do.is_empty());
+    let printed = home
         .lab
         .radiator("salon")
         .unwrap()
         .thermidor(&["apply", "--dry-run", old.to_str().unwrap()], 60)
         .unwrap();
-    assert!(String::from_utf8_lossy(&said.stderr).contains("lacks 2 of its lines"), "{said:?}");
-    soon("a heartbeat", || count("/beat", "") > 0);
+    assert!(String::from_utf8_lossy(&printed.stderr).contains("lacks 2 of its lines"), "{printed:?}");
+
+    wait_until("a heartbeat", || count("/beat", "") > 0);
     home.run_here(&["notify", "test"]).unwrap();
     assert_eq!([count("/topic", "this is a test"), count("/hook", "this is a test")], [1, 1]);
 
     home.run_here(&["target", "salon", "19"]).unwrap();
     home.run_here(&["target", "salon", "+2", "--until", "5s"]).unwrap();
-    soon("the target to end", || {
+    wait_until("the target to end", || {
         let events = home.run_here(&["events", "-n", "3"]).unwrap();
         events.contains("set to 21 °C") && events.contains("salon follows the target in home.yaml again")
     });
 
+    // One radiator is lost, and then the majority.
     home.lab.radiator("ballon").unwrap().power_off().unwrap();
     assert!(agrees(&record, Level::Attention, 1).problems[0].text.starts_with("ballon does not answer"));
-    soon("a message about ballon", || {
+    wait_until("a message about ballon", || {
         count("/topic", "ballon does not answer. record has 2 of 3 copies") > 0
     });
 
     // What was sent and not recorded as sent is sent again.
-    soon("the home to record that", || {
+    wait_until("the home to record that", || {
         let state =
             client::call(&home.lab.radiator("salon").unwrap().paths().unwrap(), request::State).unwrap();
         state.is_reported(&"radiator-unreachable/radiator/ballon".to_owned().into())
@@ -156,16 +164,20 @@ fn each_failure_is_in_the_verdict_and_is_sent_once_when_it_begins_and_when_it_en
     home.lab.radiator("bureau").unwrap().power_off().unwrap();
     agrees(&record, Level::Down, 3);
     let beats = count("/beat", "");
-    // It is paused if it ran on salon, and else stopped.
-    soon("salon to speak by itself", || count("/topic", "salon reports: record is ") > 0);
+    // The service is paused if it ran on salon, and else stopped.
+    wait_until("salon to speak by itself", || count("/topic", "salon reports: record is ") > 0);
     assert_eq!(count("/beat", ""), beats, "the monitor must notice that the service is down");
 
+    // Both return, and each message has been sent once.
     for name in ["bureau", "ballon"] {
         home.lab.radiator(name).unwrap().power_on().unwrap();
     }
     agrees(&record, Level::Good, 0);
-    soon("the end of both", || count("/hook", "solved after") > 0 && count("/topic", "solved after") > 0);
-    for words in [
+    wait_until("the end of both", || {
+        count("/hook", "solved after") > 0 && count("/topic", "solved after") > 0
+    });
+
+    for text in [
         "ballon does not answer. record has",
         "salon reports",
         "a majority again; all services were",
@@ -174,11 +186,11 @@ fn each_failure_is_in_the_verdict_and_is_sent_once_when_it_begins_and_when_it_en
         let begun = |(to, body): &&(String, String)| {
             to.starts_with("/topic")
                 && body.lines().any(|line| {
-                    line.contains(words) && (words == "solved after" || !line.starts_with("solved"))
+                    line.contains(text) && (text == "solved after" || !line.starts_with("solved"))
                 })
         };
         let all = requests.lock().clone();
-        assert_eq!(all.iter().filter(begun).count(), 1, "{words}: {all:#?}");
+        assert_eq!(all.iter().filter(begun).count(), 1, "{text}: {all:#?}");
     }
     home.lab.ensure_no_panic().unwrap();
 }

@@ -19,27 +19,28 @@ fn part(name: &str, ports: &str, command: &str) -> String {
     )
 }
 
-/// Waits until an app is in this condition, and its detail or one of the problems has these words.
-fn shows(home: &Home, app: &str, condition: Condition, words: &str) -> Result<()> {
+/// Waits until an app is in this condition, and its detail or one of the problems contains `expected`.
+fn shows(home: &Home, app: &str, condition: Condition, expected: &str) -> Result<()> {
     let paths = home.lab.radiator("salon")?.paths()?;
-    let look = || {
+    let poll = || {
         std::thread::sleep(Duration::from_millis(400));
         let status = client::call(&paths, request::Status)?;
         let line = status.services.iter().find(|line| line.name == app);
         let problems = status.verdict.iter().flat_map(|verdict| &verdict.problems);
         let needed =
             problems.filter(|it| it.service() == Some(app) && it.needs_a_person()).map(|it| &it.text);
-        let is_said = needed.chain(line.map(|line| &line.detail)).any(|text| text.contains(words));
-        ensure!(is_said && line.is_some_and(|line| Condition::of(&status, line) == condition), "{status:?}");
+        let is_shown = needed.chain(line.map(|line| &line.detail)).any(|text| text.contains(expected));
+        ensure!(is_shown && line.is_some_and(|line| Condition::of(&status, line) == condition), "{status:?}");
         Ok(())
     };
-    eventually(words, look)
+    eventually(expected, poll)
 }
 
 #[test]
 fn an_app_is_not_simply_running_while_one_of_its_ports_leads_nowhere() -> Result<()> {
     let home = Home::new(thermidor_tests::lab("verdict-apps", &["salon"], &home_images())?, "salon");
     home.form()?;
+
     let idle = part("db", "", "exec sleep infinity");
     let apps = [
         ("half", part("good", "'7001:7000'", "") + &part("web", "'7002:80'", "")),
@@ -56,6 +57,7 @@ fn an_app_is_not_simply_running_while_one_of_its_ports_leads_nowhere() -> Result
     shows(&home, "wrong", Condition::Starting, "nothing listens on port 80 of web, which listens on 7000")?;
     shows(&home, "once", Condition::Unhealthy, "web has exited with code 0")?;
     shows(&home, "zcrash", Condition::Crashing, "zcrash/web")?;
+
     // A port may take two minutes to open.
     std::thread::sleep(Duration::from_secs(100));
     shows(
@@ -72,6 +74,7 @@ fn an_app_is_not_simply_running_while_one_of_its_ports_leads_nowhere() -> Result
 fn a_silent_app_is_not_restarted_while_its_quota_holds_it_back() -> Result<()> {
     let home = Home::new(thermidor_tests::lab("verdict-quota", &["salon"], &home_images())?, "salon");
     home.form()?;
+
     let busy = "(while :; do :; done) & exec perl /usr/local/bin/record";
     let apps = [("held", 7001, busy), ("idle", 7002, "")];
     for (name, port, command) in apps {
@@ -83,6 +86,7 @@ fn a_silent_app_is_not_restarted_while_its_quota_holds_it_back() -> Result<()> {
         )?;
     }
     declare_apps(&home, &["held: ./apps/held/compose.yaml", "idle: ./apps/idle/compose.yaml"])?;
+
     let salon = home.lab.radiator("salon")?;
     for (service, port, _) in apps {
         let client =
@@ -91,11 +95,12 @@ fn a_silent_app_is_not_restarted_while_its_quota_holds_it_back() -> Result<()> {
         salon.run("docker", &["kill", "--signal", "STOP", &format!("thermidor.maison.{service}.web")])?;
         client.agrees("a hang", |sight| sight.condition == Condition::Unhealthy)?;
     }
+
     let restarted =
         |name: &str| Ok::<_, anyhow::Error>(home.run_here(&["events", name])?.contains("restarts it"));
     until(Duration::from_secs(400), "the restart of the idle one", || {
         std::thread::sleep(Duration::from_secs(3));
-        Ok(restarted("idle").is_ok_and(|is_so| is_so).then_some(()))
+        Ok(restarted("idle").is_ok_and(|has_restarted| has_restarted).then_some(()))
     })?;
     ensure!(!restarted("held")?, "it fell silent first, but is throttled");
     Ok(home.lab.ensure_no_panic()?)

@@ -15,7 +15,7 @@ fn signal_service(radiator: &Radiator, signal: &str) -> Result<()> {
     Ok(())
 }
 
-fn has(sight: &Sight, code: &ProblemCode) -> bool {
+fn has_problem(sight: &Sight, code: &ProblemCode) -> bool {
     sight.verdict.needs_a_person() && sight.verdict.problems.iter().any(|problem| problem.code == *code)
 }
 
@@ -31,7 +31,7 @@ fn suffer(
     let fault = |record: &RecordHome| {
         record.agrees("a healthy home under load", Sight::is_healthy)?;
         set(record, record.radiator(&active)?, true)?;
-        record.agrees(what, |sight| has(sight, &code) && sight.is_served == is_served)?;
+        record.agrees(what, |sight| has_problem(sight, &code) && sight.is_served == is_served)?;
         set(record, record.radiator(&active)?, false)?;
         record.agrees(&format!("the end of {what}"), Sight::is_healthy).map(drop)
     };
@@ -44,6 +44,7 @@ fn the_verdict_agrees_with_a_client_during_each_kind_of_fault_and_after_it() {
         suffer(record, "a frozen program", (ProblemCode::ServiceSilent, false), |_, radiator, is_broken| {
             signal_service(radiator, if is_broken { "STOP" } else { "CONT" })
         });
+
         for (unit, code) in [
             ("guard", ProblemCode::Guard),
             ("ingress", ProblemCode::Ingress),
@@ -64,6 +65,7 @@ fn the_verdict_agrees_with_a_client_during_each_kind_of_fault_and_after_it() {
                 },
             );
         }
+
         let away = || (ProblemCode::RadiatorUnreachable, true);
         suffer(record, "a cut cable", away(), |record, radiator, is_broken| {
             Ok(if is_broken { record.home.lab.cut_all(radiator.name()) } else { record.home.lab.heal() }?)
@@ -89,18 +91,20 @@ fn a_power_cut_of_the_whole_house_is_in_the_events_with_its_length() {
     RecordHome::test(|record| {
         let cut = |record: &RecordHome| {
             let leader = record.radiator(&record.leader()?)?;
-            let noted = || Ok(leader.run("sh", &["-c", "test -e $THERMIDOR_DATA/last-lead"]).ok());
-            until(Duration::from_secs(60), "the leader's note", noted)?;
+            let has_recorded = || Ok(leader.run("sh", &["-c", "test -e $THERMIDOR_DATA/last-lead"]).ok());
+            until(Duration::from_secs(60), "the leader's note", has_recorded)?;
+
             record.home.lab.radiators().iter().try_for_each(Radiator::power_off)?;
             std::thread::sleep(Duration::from_secs(95));
             record.home.lab.radiators().iter().try_for_each(Radiator::power_on)?;
             record.agrees("the end of the power cut", Sight::is_healthy)?;
-            let told = || {
+
+            let find_event = || {
                 std::thread::sleep(Duration::from_secs(2));
                 let events = String::from_utf8_lossy(&leader.thermidor(&["events"], 60)?.stdout).into_owned();
                 Ok(events.lines().find(|line| line.contains("its radiators were off")).map(str::to_owned))
             };
-            println!("{}", until(Duration::from_secs(120), "the event of the outage", told)?);
+            println!("{}", until(Duration::from_secs(120), "the event of the outage", find_event)?);
             Ok(())
         };
         record.audit_during(cut).unwrap();
@@ -120,14 +124,16 @@ fn a_service_that_hangs_is_restarted_and_loses_nothing() {
                 silent.verdict.level == Level::Down && silent.verdict.problems[0].text == wanted,
                 "{silent:?}"
             );
+
             let restarts = || -> Result<usize> {
-                let said = record.radiator(&active)?.thermidor(&["events"], 60)?;
-                Ok(String::from_utf8(said.stdout)?.matches(&format!("so {active} restarts it")).count())
+                let printed = record.radiator(&active)?.thermidor(&["events"], 60)?;
+                Ok(String::from_utf8(printed.stdout)?.matches(&format!("so {active} restarts it")).count())
             };
             until(Duration::from_secs(400), "the restart", || {
                 std::thread::sleep(Duration::from_secs(3));
                 Ok(restarts().is_ok_and(|count| count > 0).then_some(()))
             })?;
+
             record.agrees("the restarted service", Sight::is_healthy)?;
             ensure!(restarts()? == 1 && record.active()? == active, "it was restarted once, in its place");
             Ok(())

@@ -24,6 +24,7 @@ fn the_verdict_on_mail_agrees_with_a_sender() -> Result<()> {
     );
     home.apply(&without_backups(&yaml))?;
     wait_until_in_sync(&home, "mail")?;
+
     let homes = FriendHomes::befriend(home)?;
     let home = &homes.home;
     home.apply(&yaml)?;

@@ -15,10 +15,11 @@ fn an_image_runs_on_each_cold_radiator_ends_with_its_daemon_and_is_removed() -> 
     let home = Home::new(thermidor_tests::lab("worker", &names, &home_images())?, "salon");
     home.form()?;
     home.set_secret("fah", "sesame")?;
+
     let declare = |filler: &str| {
         home.apply(&format!("home: maison\nfiller: [ {filler} ]\nradiators:\n{}", names.map(hall).concat()))
     };
-    let runs = |name: &str, is_wanted: bool| {
+    let wait_for_worker = |name: &str, is_wanted: bool| {
         eventually(&format!("the worker of {name}"), || {
             let listed = home
                 .lab
@@ -28,23 +29,29 @@ fn an_image_runs_on_each_cold_radiator_ends_with_its_daemon_and_is_removed() -> 
             Ok(())
         })
     };
+
+    // The worker runs only where heat is wanted.
     declare(WORKER)?;
     set_cold(&home, "bureau", true)?;
     let is_heating = |s: &thermidor_lab::home::Status| {
         s.member("bureau").and_then(|it| it.heat.as_ref()).is_some_and(|it| it.given.useful_work > 10.0)
     };
     home.wait(120, "useful heat", is_heating)?;
-    runs("salon", false)?;
+    wait_for_worker("salon", false)?;
     let bureau = home.lab.radiator("bureau")?;
     let data = bureau.paths()?.data.join("filler/folding");
     ensure!(std::fs::read_to_string(data.join("seen"))? == "sesame 5010\n");
-    set_cold(&home, "salon", true)?;
-    runs("salon", true)?;
 
+    set_cold(&home, "salon", true)?;
+    wait_for_worker("salon", true)?;
+
+    // It ends and starts with the daemon.
     bureau.unit("run", |unit| unit.down9())?;
-    runs("bureau", false)?;
+    wait_for_worker("bureau", false)?;
     bureau.unit("run", |unit| unit.up())?;
-    runs("bureau", true)?;
+    wait_for_worker("bureau", true)?;
+
+    // `status` points to the log of a worker that fails.
     declare(&WORKER.replace("[ sh,", "[ shh,"))?;
     set_cold(&home, "bureau", true)?;
     eventually("the hint at its log", || {
@@ -53,8 +60,10 @@ fn an_image_runs_on_each_cold_radiator_ends_with_its_daemon_and_is_removed() -> 
         ensure!(log.contains("shh"));
         Ok(())
     })?;
+
+    // A removed worker leaves only its data.
     declare("load")?;
-    names.iter().try_for_each(|name| runs(name, false))?;
+    names.iter().try_for_each(|name| wait_for_worker(name, false))?;
     eventually("its container to go", || {
         ensure!(bureau.run("docker", &["ps", "-aq"])?.trim().is_empty());
         Ok(())

@@ -1,6 +1,6 @@
 //! A home with the current program and one with a released program keep each other's backups.
 
-use super::home::{COMMAND_S, NOTES, in_container, lab};
+use super::home::{COMMAND_TIMEOUT_S, NOTES, in_container, lab};
 use anyhow::{Result, ensure};
 use std::path::Path;
 use thermidor_lab::home::Home;
@@ -16,11 +16,11 @@ struct Friend {
 
 const CURRENT: Friend = Friend { home: "maison", radiator: "salon" };
 const RELEASED: Friend = Friend { home: "alpes", radiator: "chalet" };
-/// It runs the current program, and invites the released one.
+/// The home that runs the current program, and invites the released one.
 const HOST: Friend = Friend { home: "bretagne", radiator: "phare" };
 
 impl Friend {
-    fn found(&self, homes: &mut Home, friend: &Self) -> Result<()> {
+    fn create(&self, homes: &mut Home, friend: &Self) -> Result<()> {
         let Self { home, radiator } = self;
         let address = homes.lab.radiator(radiator)?.address();
         let yaml = |backup: &str| {
@@ -42,6 +42,7 @@ services:
 "#
             )
         };
+
         homes.create_and_apply(home, radiator, &yaml(""), "vault")?;
         let declared = yaml(&format!("backup: {{ every: 12h, to: [ {} ], drill: never }}", friend.home));
         Ok(std::fs::write(homes.lab.radiator(radiator)?.dir().join("with-backup.yaml"), declared)?)
@@ -55,7 +56,7 @@ services:
     /// Backs up twice, and gets the later backup back.
     fn back_up_and_restore(&self, homes: &Home, friend: &Self) -> Result<()> {
         let file = homes.lab.radiator(self.radiator)?.dir().join("with-backup.yaml");
-        homes.wait_for_friend(COMMAND_S, self.radiator, friend.home)?;
+        homes.wait_for_friend(COMMAND_TIMEOUT_S, self.radiator, friend.home)?;
         homes.run_on(self.radiator, &["apply", &file.to_string_lossy(), "--yes"])?;
         for text in ["first", "second"] {
             self.in_notes(homes, &format!("echo {text} > /data/letter; sync -f /data"))?;
@@ -75,13 +76,13 @@ pub fn friends_back_up_and_restore(released: &Path) -> Result<()> {
     let lab = lab("released-friend", &machines, program("thermidor")?, &[])?;
     lab.radiator(RELEASED.radiator)?.install(released);
     let mut homes = Home::new(lab, CURRENT.radiator);
-    CURRENT.found(&mut homes, &RELEASED)?;
-    RELEASED.found(&mut homes, &CURRENT)?;
-    HOST.found(&mut homes, &RELEASED)?;
+    CURRENT.create(&mut homes, &RELEASED)?;
+    RELEASED.create(&mut homes, &CURRENT)?;
+    HOST.create(&mut homes, &RELEASED)?;
 
     homes.befriend(RELEASED.radiator, CURRENT.radiator, CURRENT.home)?;
     homes.befriend(HOST.radiator, RELEASED.radiator, RELEASED.home)?;
-    homes.wait_for_friend(COMMAND_S, RELEASED.radiator, HOST.home)?;
+    homes.wait_for_friend(COMMAND_TIMEOUT_S, RELEASED.radiator, HOST.home)?;
 
     CURRENT.back_up_and_restore(&homes, &RELEASED)?;
     RELEASED.back_up_and_restore(&homes, &CURRENT)

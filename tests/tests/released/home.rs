@@ -1,4 +1,5 @@
-//! The home whose disks are stored for each released version: its machines, its data, and the commands that are run on it.
+//! The home whose disks are stored for each released version: its machines, its data, and the commands that are run
+//! on it.
 
 use super::script::IMAGES;
 use anyhow::{Context, Result, bail, ensure};
@@ -28,16 +29,18 @@ pub const CAVE: &str = "cave";
 pub const MEMBERS: [&str; 3] = [MAISON[0], MAISON[1], CAVE];
 /// The radiator of the friend alpes, which keeps maison's backups.
 pub const CHALET: &str = "chalet";
-/// In the order of their addresses, which are on their disks.
+/// All machines, in the order of their addresses, which are on their disks.
 pub const MACHINES: [&str; 4] = [MAISON[0], MAISON[1], CHALET, CAVE];
+
 pub const NOTES: &str = "notes";
-/// The contents of its file: in the friend's backup, and before the restore.
+/// The contents of the notes' file: in the friend's backup, and before the restore.
 pub const RESTORED: &str = "written, backed up and restored";
 pub const SET_ASIDE: &str = "written after the backup";
-/// How long one command may take, s.
-pub const COMMAND_S: u64 = 240;
+
+/// How long one command may take.
+pub const COMMAND_TIMEOUT_S: u64 = 240;
 /// How long automatic actions may take.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+pub const ACTION_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Every command with JSON output, with its arguments.
 pub const JSON_COMMANDS: [&str; 18] = [
@@ -132,7 +135,7 @@ pub fn tag_released_base(lab: &Lab, machine: &str) -> Result<()> {
 /// Runs a command on a machine, with this standard input.
 pub fn run_command(home: &Home, machine: &str, line: &str, typed: &str) -> Result<Output> {
     let words: Vec<&str> = line.split(' ').collect();
-    let mut command = home.lab.radiator(machine)?.thermidor_command(&words, COMMAND_S)?;
+    let mut command = home.lab.radiator(machine)?.thermidor_command(&words, COMMAND_TIMEOUT_S)?;
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().context("start thermidor")?;
     // A command that does not read its input may have ended already.
@@ -142,10 +145,11 @@ pub fn run_command(home: &Home, machine: &str, line: &str, typed: &str) -> Resul
 
 /// The JSON output of a command: one value, or one for each line.
 pub fn json_output(home: &Home, machine: &str, line: &str) -> Result<Value> {
-    let said = run_command(home, machine, &format!("{line} -o json"), "")?;
-    let read = serde_json::Deserializer::from_slice(&said.stdout).into_iter::<Value>();
-    let mut values = read.collect::<Result<Vec<Value>, _>>().with_context(|| format!("{line}: {said:?}"))?;
-    ensure!(!values.is_empty(), "`{line}` answers nothing: {said:?}");
+    let output = run_command(home, machine, &format!("{line} -o json"), "")?;
+    let read = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
+    let mut values =
+        read.collect::<Result<Vec<Value>, _>>().with_context(|| format!("{line}: {output:?}"))?;
+    ensure!(!values.is_empty(), "`{line}` answers nothing: {output:?}");
     Ok(if values.len() == 1 { values.remove(0) } else { Value::Array(values) })
 }
 
@@ -177,40 +181,47 @@ pub fn in_container(home: &Home, machines: &[&str], container: &str, script: &st
 }
 
 /// Waits until a script prints this text in a container, which may just be starting.
-fn prints(home: &Home, machines: &[&str], container: &str, script: &str, text: &str) -> Result<()> {
-    let found = eventually(&format!("`{script}` to print {text:?} in {container}"), || {
+fn wait_for_output(home: &Home, machines: &[&str], container: &str, script: &str, text: &str) -> Result<()> {
+    let outcome = eventually(&format!("`{script}` to print {text:?} in {container}"), || {
         std::thread::sleep(Duration::from_millis(200));
         let printed = in_container(home, machines, container, script)?;
         ensure!(printed == text, "it prints {printed:?}");
         Ok(())
     });
-    found.with_context(|| format!("{:?}", home.status()))
+    outcome.with_context(|| format!("{:?}", home.status()))
 }
 
 /// Waits until the notes run on one of these machines and their file has these contents.
-pub fn notes_say(home: &Home, machines: &[&str], letter: &str) -> Result<()> {
-    prints(home, machines, &container(NOTES), "seq 5000 | cmp - /data/numbers; cat /data/letter", letter)
+pub fn wait_for_letter(home: &Home, machines: &[&str], letter: &str) -> Result<()> {
+    wait_for_output(
+        home,
+        machines,
+        &container(NOTES),
+        "seq 5000 | cmp - /data/numbers; cat /data/letter",
+        letter,
+    )
 }
 
 /// Waits until the services on these machines have this data.
 pub fn holds(home: &Home, machines: &[&str], holdings: &Holdings) -> Result<()> {
     for StoredFile { container, path, text } in &holdings.files {
-        prints(home, machines, container, &format!("cat {path}"), text)?;
+        wait_for_output(home, machines, container, &format!("cat {path}"), text)?;
     }
+
     let address = (home.lab.floating(), 993).into();
     for message in &holdings.messages {
-        let found = eventually(&format!("the message {message}"), || {
+        let outcome = eventually(&format!("the message {message}"), || {
             let inbox = home.lab.as_client(|| Imap::open(address, USER, PASSWORD)?.into_inbox_ids())??;
             ensure!(inbox.contains(message), "the inbox has {inbox:?}");
             Ok(())
         });
-        found.with_context(|| format!("{:?}", home.status()))?;
+        outcome.with_context(|| format!("{:?}", home.status()))?;
     }
     Ok(())
 }
 
 /// Waits until the notes run and are in sync on these radiators.
-pub fn notes_run(home: &Home, in_sync: &[&str]) -> Result<()> {
+pub fn wait_for_notes(home: &Home, in_sync: &[&str]) -> Result<()> {
     let is_up = |s: &Status| {
         let holds = |radiator: &&str| {
             let mut replicas = s.volumes.iter().filter(|v| v.name == NOTES).flat_map(|v| &v.replicas);
@@ -218,11 +229,11 @@ pub fn notes_run(home: &Home, in_sync: &[&str]) -> Result<()> {
         };
         s.runs_on(NOTES).is_some() && in_sync.iter().all(holds)
     };
-    home.wait(PATIENCE.as_secs(), "the notes to run", is_up).map(drop)
+    home.wait(ACTION_TIMEOUT.as_secs(), "the notes to run", is_up).map(drop)
 }
 
 pub fn tar(args: &[&str]) -> Result<()> {
-    let said = Command::new("tar").args(args).output().context("start tar")?;
-    ensure!(said.status.success(), "tar {}: {}", args.join(" "), String::from_utf8_lossy(&said.stderr));
+    let output = Command::new("tar").args(args).output().context("start tar")?;
+    ensure!(output.status.success(), "tar {}: {}", args.join(" "), String::from_utf8_lossy(&output.stderr));
     Ok(())
 }

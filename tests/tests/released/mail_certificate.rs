@@ -1,6 +1,6 @@
 //! Released versions gave each radiator its own certificate for mail.
 
-use super::home::{MAISON, PATIENCE, json_output};
+use super::home::{ACTION_TIMEOUT, MAISON, json_output};
 use anyhow::{Context, Result};
 use std::collections::BTreeSet;
 use thermidor_lab::command::until;
@@ -30,12 +30,13 @@ pub fn is_kept_until_it_is_changed_over(home: &Home) -> Result<()> {
         let shown = contents(home, SHOWN).ok()?;
         (shown.len() == 1 && shown.is_subset(&inherited) == is_inherited).then_some(())
     };
-    until(PATIENCE, "one old certificate on all radiators", || Ok(all_show_one(true)))?;
+    until(ACTION_TIMEOUT, "one old certificate on all radiators", || Ok(all_show_one(true)))?;
 
-    let hint = until(PATIENCE, "a to-do", || Ok(to_do(home).ok().flatten()))?;
+    let hint = until(ACTION_TIMEOUT, "a to-do", || Ok(to_do(home).ok().flatten()))?;
     let command = hint.split('`').nth(1).context("the hint has no command")?;
     home.run_here(&Vec::from_iter(command.split(' ').skip(1)))?;
-    until(PATIENCE, "one new certificate on all radiators", || Ok(all_show_one(false)))?;
-    until(PATIENCE, "the end of the to-do", || Ok(matches!(to_do(home), Ok(None)).then_some(())))?;
+
+    until(ACTION_TIMEOUT, "one new certificate on all radiators", || Ok(all_show_one(false)))?;
+    until(ACTION_TIMEOUT, "the end of the to-do", || Ok(matches!(to_do(home), Ok(None)).then_some(())))?;
     Ok(())
 }

@@ -2,8 +2,8 @@
 //! printed is copied.
 
 use super::home::{
-    CAVE, COMMAND_S, Contents, EARLY_RELEASES, Holdings, MACHINES, MAISON, MEMBERS, NOTES, container, holds,
-    json_outputs, tar,
+    CAVE, COMMAND_TIMEOUT_S, Contents, EARLY_RELEASES, Holdings, MACHINES, MAISON, MEMBERS, NOTES, container,
+    holds, json_outputs, tar,
 };
 use super::script::{self, Filled, PROJECT, all_run_on, send_mail, write_file};
 use anyhow::{Context, Result, bail, ensure};
@@ -27,9 +27,9 @@ use thermidor_tests::image_registry::stdout;
 /// The secret that the uncommitted entry sets.
 const UNCOMMITTED: &str = "uncommitted";
 /// How long the 5,000 entries before a snapshot may take.
-const SNAPSHOT_MAX: Duration = Duration::from_secs(900);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(900);
 /// Longer than a daemon keeps trying to have a command committed.
-const PROPOSAL_MAX: Duration = Duration::from_secs(15);
+const PROPOSAL_WAIT: Duration = Duration::from_secs(15);
 
 /// Files that a radiator creates again: the reserved disk space and restic's cache.
 const LEFT_OUT: [&str; 3] = ["./reserve", "./backup/cache", "./thermidor.sock"];
@@ -37,10 +37,11 @@ const LEFT_OUT: [&str; 3] = ["./reserve", "./backup/cache", "./thermidor.sock"];
 #[test]
 #[ignore = "`scripts/released COMMIT` runs it"]
 fn keep_what_a_release_stores() -> Result<()> {
-    let of = |name| std::env::var(name).with_context(|| format!("run scripts/released, which sets {name}"));
-    let binary = of("THERMIDOR_RELEASED")?;
-    let folder = of("THERMIDOR_RELEASED_TO")?;
-    make(&of("THERMIDOR_RELEASED_COMMIT")?, Path::new(&binary), Path::new(&folder))
+    let variable =
+        |name| std::env::var(name).with_context(|| format!("run scripts/released, which sets {name}"));
+    let binary = variable("THERMIDOR_RELEASED")?;
+    let folder = variable("THERMIDOR_RELEASED_TO")?;
+    make(&variable("THERMIDOR_RELEASED_COMMIT")?, Path::new(&binary), Path::new(&folder))
 }
 
 fn make(release: &str, binary: &Path, folder: &Path) -> Result<()> {
@@ -59,9 +60,10 @@ fn make(release: &str, binary: &Path, folder: &Path) -> Result<()> {
     let project = PROJECT.map(|name| home.lab.dir().join(MAISON[0]).join(name));
     output(Command::new("cp").arg("-r").args(project.iter().filter(|path| path.exists())).arg(folder))?;
     write("kit.txt", &kit)?;
+
     let is_whole = |s: &Status| all_run_on(s, &MEMBERS) && MEMBERS.iter().all(|member| s.in_sync(member));
-    home.wait(COMMAND_S, "the home to be whole", is_whole)?;
-    write("answers.json", &(serde_json::to_string_pretty(&settled_answers(&home)?)? + "\n"))?;
+    home.wait(COMMAND_TIMEOUT_S, "the home to be whole", is_whole)?;
+    write("answers.json", &(serde_json::to_string_pretty(&settled_outputs(&home)?)? + "\n"))?;
 
     let on_disks = go_on_without_cave(&home, backed_up.clone())?;
     log_refused_commands(&home)?;
@@ -70,7 +72,7 @@ fn make(release: &str, binary: &Path, folder: &Path) -> Result<()> {
         home.lab.radiator(machine)?.power_off()?;
     }
     for machine in MACHINES {
-        disk(&home, machine, &folder.join(format!("{machine}.tar.xz")))?;
+        pack_disk(&home, machine, &folder.join(format!("{machine}.tar.xz")))?;
     }
 
     write("state.json", &(state.to_string() + "\n"))?;
@@ -84,15 +86,15 @@ fn make(release: &str, binary: &Path, folder: &Path) -> Result<()> {
     write("contents.json", &(serde_json::to_string_pretty(&contents)? + "\n"))
 }
 
-/// The answers once they have no key that a service has only for a moment.
-fn settled_answers(home: &Home) -> Result<BTreeMap<String, Value>> {
+/// Returns the JSON outputs once they have no key that a service has only for a moment.
+fn settled_outputs(home: &Home) -> Result<BTreeMap<String, Value>> {
     eventually("the services to settle", || {
-        let answers = json_outputs(home)?;
-        let text = serde_json::to_string(&answers)?;
+        let outputs = json_outputs(home)?;
+        let text = serde_json::to_string(&outputs)?;
         for key in ["awaits_answer", "held_for_backup", "outdated", "retries_image"] {
             ensure!(!text.contains(&format!("\"{key}\":true")), "a service has {key}");
         }
-        Ok(answers)
+        Ok(outputs)
     })
 }
 
@@ -103,6 +105,7 @@ pub fn mail_image_of(commit: &str) -> Result<Image> {
         let bytes = show(&format!("mail/{path}"))?.leak();
         Ok(Asset { path, executable: bytes.starts_with(b"#!"), bytes })
     };
+
     // The recipe lists the files in their order. That of the first release has another form.
     let recipe: &str = String::from_utf8(show("src/recipe/mail.rs").unwrap_or_default())?.leak();
     let mut files: Vec<&str> =
@@ -110,6 +113,7 @@ pub fn mail_image_of(commit: &str) -> Result<Image> {
     if files.is_empty() {
         files = vec!["Dockerfile", "main.cf", "master.cf", "dovecot.conf", "entrypoint"];
     }
+
     let source = image("mail", &files.into_iter().map(asset).collect::<Result<Vec<_>>>()?);
     let ImageSource::Build { context, .. } = &source else { bail!("mail is not built") };
     Ok(Image { tag: source.reference(), context: BuildSource::Packed(context.to_vec()) })
@@ -119,10 +123,11 @@ fn socket(home: &Home, member: &str) -> Result<PathBuf> {
     Ok(home.lab.radiator(member)?.paths()?.api_socket())
 }
 
-/// Sends a request to a daemon, and returns `{"ok": …}` or `{"refused": …}`. The requests here are the same in all releases.
-fn ask(socket: &Path, request: &Value) -> Result<Value> {
+/// Sends a request to a daemon, and returns `{"ok": …}` or `{"refused": …}`. The requests here are the same in all
+/// releases.
+fn send_request(socket: &Path, request: &Value) -> Result<Value> {
     let mut stream = UnixStream::connect(socket)?;
-    stream.set_read_timeout(Some(Duration::from_secs(COMMAND_S)))?;
+    stream.set_read_timeout(Some(Duration::from_secs(COMMAND_TIMEOUT_S)))?;
     stream.write_all(format!("{request}\n").as_bytes())?;
     for line in BufReader::new(stream).lines() {
         let reply: Value = serde_json::from_str(&line?)?;
@@ -144,29 +149,31 @@ fn snapshot(home: &Home) -> Result<()> {
     let began = Instant::now();
     let files = MEMBERS.map(|member| raft_folder(home, member).join("snapshot"));
     let is_done = || files.iter().all(|file| file.exists());
+
     let fill = || {
-        while !is_done() && began.elapsed() < SNAPSHOT_MAX {
-            let reply = ask(&socket, &json!({ "do": "put", "value": "" }));
+        while !is_done() && began.elapsed() < SNAPSHOT_TIMEOUT {
+            let reply = send_request(&socket, &json!({ "do": "put", "value": "" }));
             if !reply.as_ref().is_ok_and(|reply| reply.get("ok").is_some()) {
                 println!("    {reply:?}");
                 sleep(Duration::from_secs(1));
             }
         }
     };
+
     scope(|threads| {
         for _ in 0..4 {
             threads.spawn(fill);
         }
     });
-    ensure!(is_done(), "not every member has a snapshot after {SNAPSHOT_MAX:?}");
+    ensure!(is_done(), "not every member has a snapshot after {SNAPSHOT_TIMEOUT:?}");
     Ok(())
 }
 
-/// Switches the cave off, and adds data that its replicas and the backups lack. It keeps its vote, so that an entry needs
-/// both other members.
+/// Switches the cave off, and adds data that its replicas and the backups lack. It keeps its vote, so that an entry
+/// needs both other members.
 fn go_on_without_cave(home: &Home, mut holdings: Holdings) -> Result<Holdings> {
     home.run_here(&["off", CAVE])?;
-    home.wait(COMMAND_S, "the services to leave the cave", |status| all_run_on(status, &MAISON))?;
+    home.wait(COMMAND_TIMEOUT_S, "the services to leave the cave", |status| all_run_on(status, &MAISON))?;
     home.lab.radiator(CAVE)?.power_off()?;
 
     holdings.files.push(write_file(home, container(NOTES), "/data/late")?);
@@ -175,14 +182,14 @@ fn go_on_without_cave(home: &Home, mut holdings: Holdings) -> Result<Holdings> {
     Ok(holdings)
 }
 
-/// The command line would refuse these before they reach the log.
+/// Has the daemon log commands that the command line would refuse before they reach the log.
 fn log_refused_commands(home: &Home) -> Result<()> {
     let requests = [
         json!({ "do": "remove-volume", "volume": NOTES }),
         json!({ "do": "set-secret", "name": "never-set", "value": null }),
     ];
     for request in requests {
-        let reply = ask(&socket(home, MAISON[0])?, &request)?;
+        let reply = send_request(&socket(home, MAISON[0])?, &request)?;
         println!("  {request}: {reply}");
         ensure!(reply.get("refused").is_some(), "{request} was not refused");
     }
@@ -195,7 +202,7 @@ fn leave_uncommitted_entry(home: &Home) -> Result<(&'static str, Value)> {
     let request = json!({ "do": "set-secret", "name": UNCOMMITTED, "value": "sarriette" });
     for _ in 0..5 {
         let is_led = |s: &Status| s.quorum && s.leader.as_deref().is_some_and(|name| MAISON.contains(&name));
-        let status = home.wait(COMMAND_S, "a leader", |s| is_led(s) && all_run_on(s, &MAISON))?;
+        let status = home.wait(COMMAND_TIMEOUT_S, "a leader", |s| is_led(s) && all_run_on(s, &MAISON))?;
         let mut members = MAISON;
         members.sort_by_key(|member| status.leader.as_deref() != Some(*member));
         let [leader, follower] = members;
@@ -207,12 +214,12 @@ fn leave_uncommitted_entry(home: &Home) -> Result<(&'static str, Value)> {
         stream.write_all(format!("{request}\n").as_bytes())?;
         sleep(Duration::from_secs(1));
         if mentions(&raft_folder(home, leader))? > before {
-            let mut reply = ask(&socket, &json!({ "do": "state" }))?;
+            let mut reply = send_request(&socket, &json!({ "do": "state" }))?;
             return Ok((follower, reply.get_mut("ok").context("the state was refused")?.take()));
         }
 
         println!("  {leader} has stopped leading before the request");
-        sleep(PROPOSAL_MAX);
+        sleep(PROPOSAL_WAIT);
         home.lab.heal()?;
     }
     bail!("no leader has added an entry without a majority")
@@ -228,7 +235,7 @@ fn mentions(raft: &Path) -> Result<usize> {
 }
 
 /// Packs a machine's disk.
-fn disk(home: &Home, machine: &str, to: &Path) -> Result<()> {
+fn pack_disk(home: &Home, machine: &str, to: &Path) -> Result<()> {
     let dir = home.lab.radiator(machine)?.dir();
     let data = dir.join("data");
     // These name the applied files by their paths on this computer.
@@ -249,9 +256,9 @@ fn disk(home: &Home, machine: &str, to: &Path) -> Result<()> {
 }
 
 fn printed(command: &mut Command) -> Result<String> {
-    let said = command.env_remove("THERMIDOR_DATA").env_remove("THERMIDOR_DOCKER").output()?;
-    ensure!(said.status.success(), "{command:?}: {said:?}");
-    Ok(String::from_utf8(said.stdout)?)
+    let finished = command.env_remove("THERMIDOR_DATA").env_remove("THERMIDOR_DOCKER").output()?;
+    ensure!(finished.status.success(), "{command:?}: {finished:?}");
+    Ok(String::from_utf8(finished.stdout)?)
 }
 
 /// The help of a command and all its subcommands.
@@ -259,6 +266,7 @@ fn help(binary: &Path, command: &[&str]) -> Result<String> {
     let text = printed(Command::new(binary).args(command).arg("--help"))?;
     let words: String = command.iter().map(|word| format!(" {word}")).collect();
     let mut all = format!("$ thermidor{words} --help\n{}\n\n", text.trim_end());
+
     // The commands may stand in several groups.
     let lists_commands = |part: &&str| {
         let title = part.lines().next().unwrap_or_default();

@@ -16,8 +16,8 @@ pub use places::places_are_recovered;
 
 use anyhow::{Context, Result, bail, ensure};
 use home::{
-    CHALET, Contents, MACHINES, MAISON, NOTES, PATIENCE, RESTORED, SET_ASIDE, holds, json_output,
-    json_outputs, kept, lab, notes_run, notes_say, unpack,
+    ACTION_TIMEOUT, CHALET, Contents, MACHINES, MAISON, NOTES, RESTORED, SET_ASIDE, holds, json_output,
+    json_outputs, kept, lab, unpack, wait_for_letter, wait_for_notes,
 };
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -54,25 +54,26 @@ fn version_0377839_opens_whole() {
 }
 
 /// The JSON output of a version, by command.
-type Answers = BTreeMap<String, Value>;
+type JsonOutputs = BTreeMap<String, Value>;
 
-fn answers(version: &str) -> Result<Answers> {
+fn stored_outputs(version: &str) -> Result<JsonOutputs> {
     Ok(serde_json::from_slice(&fs::read(kept().join(version).join("answers.json"))?)?)
 }
 
-/// The script that made a version's files runs with that version's program and with today's, which answers with the same keys.
+/// The script that made a version's files runs with that version's program and with today's, which answers with the
+/// same keys.
 pub fn script_runs_with_both(version: &str, released: &Path) -> Result<()> {
     let run = |name, binary: &Path, images: &[_]| script::run(name, version, binary, images, |_| Ok(()));
     run("script-then", released, &[make::mail_image_of(version)?])
         .context("the script fails with the released program")?;
     let now = run("script-now", &program("thermidor")?, &home_images())?;
-    says_all_it_said(&now.home, version)
+    ensure_json_keys_remain(&now.home, version)
 }
 
 /// Starts the current program on the stopped disks, as after it was replaced by hand.
 fn opens_whole(version: &str) -> Result<()> {
     let folder = kept().join(version);
-    let then = answers(version)?;
+    let then = stored_outputs(version)?;
     let contents = Contents::of(version)?;
     let machines = [&MACHINES[..], &[BARE]].concat();
     let lab = lab(&format!("released-{version}"), &machines, program("thermidor")?, &home_images())?;
@@ -81,28 +82,28 @@ fn opens_whole(version: &str) -> Result<()> {
     let passed = |step: &str| println!("{} s: {step}", began.elapsed().as_secs());
 
     starts_with_its_disk(&home, version, CHALET)?;
-    home.wait(PATIENCE.as_secs(), "the friend's vault", |s| s.runs_on("vault") == Some(CHALET))?;
+    home.wait(ACTION_TIMEOUT.as_secs(), "the friend's vault", |s| s.runs_on("vault") == Some(CHALET))?;
     comes_back_from_its_kit(&mut home, &folder, &then, &contents)?;
     passed("the home is recovered from its kit");
 
     home.switch_to(MAISON[0]);
     MAISON.iter().try_for_each(|radiator| starts_with_its_disk(&home, version, radiator))?;
-    notes_run(&home, &MAISON)?;
+    wait_for_notes(&home, &MAISON)?;
     holds(&home, &MAISON, &contents.on_disks)?;
     passed("the disks have their data");
     contents.off.iter().try_for_each(|member| returns(&home, version, member))?;
     passed("all members are on");
 
-    says_all_it_said(&home, version)?;
-    knows_all_it_knew(&home, &folder, &then, &contents)?;
+    ensure_json_keys_remain(&home, version)?;
+    ensure_state_remains(&home, &folder, &then, &contents)?;
     passed("the state is the same");
     holds_its_files(&home, &contents.members())?;
     mail_certificate::is_kept_until_it_is_changed_over(&home)?;
     a_script_applies_a_change(&home, &folder)
 }
 
-/// A script applies the first change after the upgrade, and nothing else changes with it. In a home of the first release
-/// the services also restart in networks of their own.
+/// A script applies the first change after the upgrade, and nothing else changes with it. In a home of the first
+/// release the services also restart in networks of their own.
 fn a_script_applies_a_change(home: &Home, folder: &Path) -> Result<()> {
     let radiator = home.lab.radiator(MAISON[0])?;
     let project = radiator.dir().join("project");
@@ -111,8 +112,9 @@ fn a_script_applies_a_change(home: &Home, folder: &Path) -> Result<()> {
     let text = fs::read_to_string(&file)?;
     ensure!(text.contains("power: 250"), "{text}");
     fs::write(&file, text.replacen("power: 250", "power: 240", 1))?;
+
     let file = file.to_string_lossy();
-    let done = radiator.thermidor(&["apply", &file, "--yes"], home::COMMAND_S)?;
+    let done = radiator.thermidor(&["apply", &file, "--yes"], home::COMMAND_TIMEOUT_S)?;
     let changes = String::from_utf8_lossy(&done.stdout);
     ensure!(done.status.success(), "{done:?}");
     if folder.ends_with(script::FIRST_RELEASE) {
@@ -135,14 +137,14 @@ fn returns(home: &Home, version: &str, member: &str) -> Result<()> {
     home.run_here(&["on", member])?;
     let is_back =
         |s: &Status| s.member(member).is_some_and(|it| it.state == RadiatorState::On) && s.in_sync(member);
-    home.wait(PATIENCE.as_secs(), &format!("{member} to catch up"), is_back).map(drop)
+    home.wait(ACTION_TIMEOUT.as_secs(), &format!("{member} to catch up"), is_back).map(drop)
 }
 
 /// An empty machine becomes the home, from the printed page and the friend's vault.
 fn comes_back_from_its_kit(
     home: &mut Home,
     folder: &Path,
-    then: &Answers,
+    then: &JsonOutputs,
     contents: &Contents,
 ) -> Result<()> {
     let kit = folder.join("kit.txt");
@@ -159,20 +161,23 @@ fn comes_back_from_its_kit(
         &listen,
         "--others-are-unplugged",
     ];
-    let mut said = String::new();
+
+    let mut last_output = String::new();
     // The vault reads its list of friends shortly after its start.
-    let recovered = until(PATIENCE, "the home to be recovered", || {
-        let done = home.lab.radiator(BARE)?.thermidor(&args, home::COMMAND_S)?;
-        said = format!("{done:?}");
+    let recovered = until(ACTION_TIMEOUT, "the home to be recovered", || {
+        let done = home.lab.radiator(BARE)?.thermidor(&args, home::COMMAND_TIMEOUT_S)?;
+        last_output = format!("{done:?}");
         Ok(done.status.success().then_some(()))
     });
-    recovered.with_context(|| said)?;
+    recovered.with_context(|| last_output)?;
+
     home.switch_to(BARE);
     home.start_units(BARE, true)?;
-    notes_run(home, &[])?;
-    notes_say(home, &[BARE], RESTORED)?;
+    wait_for_notes(home, &[])?;
+    wait_for_letter(home, &[BARE], RESTORED)?;
     holds(home, &[BARE], &contents.backed_up)?;
-    same(then, "mail account ls", &json_output(home, BARE, "mail account ls")?)?;
+
+    ensure_same(then, "mail account ls", &json_output(home, BARE, "mail account ls")?)?;
     let secrets = secret_names(&json_output(home, BARE, "secret ls")?)?;
     let expected = secret_names(&then["secret ls"])?;
     ensure!(secrets == expected, "the secrets are {secrets:?} instead of {expected:?}");
@@ -180,30 +185,30 @@ fn comes_back_from_its_kit(
     Ok(())
 }
 
-/// Without those that the current program makes for mail's certificate.
-fn secret_names(answer: &Value) -> Result<BTreeSet<String>> {
-    let mut names: BTreeSet<String> = serde_json::from_value(answer["items"].clone())?;
+/// Returns the secrets' names, without those that the current program makes for mail's certificate.
+fn secret_names(response: &Value) -> Result<BTreeSet<String>> {
+    let mut names: BTreeSet<String> = serde_json::from_value(response["items"].clone())?;
     names.retain(|name| !name.starts_with("certificate/home-of-") && name != "web/authority");
     Ok(names)
 }
 
-fn same(then: &Answers, line: &str, now: &Value) -> Result<()> {
+fn ensure_same(then: &JsonOutputs, line: &str, now: &Value) -> Result<()> {
     ensure!(then.get(line) == Some(now), "`{line}` returns {now}, and returned {:?}", then.get(line));
     Ok(())
 }
 
 /// Checks the state: accounts, secrets, events, friends, backups, an override, the kit, and home.yaml.
-fn knows_all_it_knew(home: &Home, folder: &Path, then: &Answers, contents: &Contents) -> Result<()> {
-    same(then, "mail account ls", &json_output(home, MAISON[0], "mail account ls")?)?;
+fn ensure_state_remains(home: &Home, folder: &Path, then: &JsonOutputs, contents: &Contents) -> Result<()> {
+    ensure_same(then, "mail account ls", &json_output(home, MAISON[0], "mail account ls")?)?;
     // Of the two members that came back first, only the one with the longer log could be elected.
     let mut expected = secret_names(&then["secret ls"])?;
     expected.extend(contents.uncommitted_secrets.iter().cloned());
     let secrets = secret_names(&json_output(home, MAISON[0], "secret ls")?)?;
     ensure!(secrets == expected, "the secrets are {secrets:?} instead of {expected:?}");
 
-    let told = |answer: &Value, keys: &[&str]| -> Vec<Vec<Value>> {
+    let extract = |response: &Value, keys: &[&str]| -> Vec<Vec<Value>> {
         // Events are one JSON value per line.
-        let items = answer.get("items").unwrap_or(answer).as_array().cloned().unwrap_or_default();
+        let items = response.get("items").unwrap_or(response).as_array().cloned().unwrap_or_default();
         // The old daemon still listed the renamed service's backup from its memory.
         let stored = items.iter().filter(|item| item["state"] != "deleted");
         stored.map(|item| keys.iter().map(|key| item[key].clone()).collect()).collect()
@@ -218,14 +223,16 @@ fn knows_all_it_knew(home: &Home, folder: &Path, then: &Answers, contents: &Cont
         ("backup ls", &["subject", "friend"]),
     ];
     for (line, keys) in lists {
-        let was = told(&then[line], keys);
-        let is = told(&json_output(home, MAISON[0], line)?, keys);
+        let was = extract(&then[line], keys);
+        let is = extract(&json_output(home, MAISON[0], line)?, keys);
         // There may be newer events.
         ensure!(!was.is_empty() && is.starts_with(&was), "`{line}` returns {is:?}, and returned {was:?}");
     }
+
     let words = home.run_here(&["kit", "print", "-o", "words"])?;
     let page = fs::read_to_string(folder.join("kit.txt"))?;
     ensure!(words.split_whitespace().all(|word| page.contains(word)), "{words} are not those on the page");
+
     // home.yaml still means the same, so `apply` changes nothing. It would remove the override, so that is removed
     // first.
     home.run_here(&["target", "salon", "auto"])?;
@@ -236,27 +243,27 @@ fn knows_all_it_knew(home: &Home, folder: &Path, then: &Answers, contents: &Cont
 }
 
 /// Every key of the JSON output still exists and has the same type of value, once the home has collected all data.
-fn says_all_it_said(home: &Home, version: &str) -> Result<()> {
+fn ensure_json_keys_remain(home: &Home, version: &str) -> Result<()> {
     if EARLY_RELEASES.contains(&version) {
         return Ok(());
     }
-    let mut then = answers(version)?;
+    let mut then = stored_outputs(version)?;
     // An update that is over is shown only for a while.
-    for answer in then.values_mut().filter_map(Value::as_object_mut) {
-        answer.remove("updates");
+    for response in then.values_mut().filter_map(Value::as_object_mut) {
+        response.remove("updates");
     }
 
     let mut missing = Vec::new();
     let began = Instant::now();
-    while began.elapsed() < PATIENCE {
+    while began.elapsed() < ACTION_TIMEOUT {
         let now = json_outputs(home)?;
         missing.clear();
-        for (line, said) in &then {
+        for (line, earlier) in &then {
             let still = now.get(line).map(keys).unwrap_or_default();
             let is_there =
                 |path: &str, kind: &str| still.get(path).is_some_and(|is| is.is_empty() || *is == kind);
             let gone =
-                keys(said).into_iter().filter(|(path, kind)| !kind.is_empty() && !is_there(path, kind));
+                keys(earlier).into_iter().filter(|(path, kind)| !kind.is_empty() && !is_there(path, kind));
             missing.extend(gone.map(|(path, kind)| format!("{line}: {path} ({kind})")));
         }
         if missing.is_empty() {
@@ -268,7 +275,7 @@ fn says_all_it_said(home: &Home, version: &str) -> Result<()> {
 
 /// The type of the value under each key of a JSON value, by paths like `.items[].name`; an empty text for `null`.
 fn keys(value: &Value) -> BTreeMap<String, &'static str> {
-    fn visit(value: &Value, path: &str, found: &mut BTreeMap<String, &'static str>) {
+    fn visit(value: &Value, path: &str, kinds: &mut BTreeMap<String, &'static str>) {
         let kind = match value {
             Value::Null => "",
             Value::Bool(_) => "bool",
@@ -276,34 +283,35 @@ fn keys(value: &Value) -> BTreeMap<String, &'static str> {
             Value::String(_) => "string",
             Value::Array(items) => {
                 let items = items.iter().filter(|item| item.is_object());
-                items.for_each(|item| visit(item, &format!("{path}[]"), found));
+                items.for_each(|item| visit(item, &format!("{path}[]"), kinds));
                 "array"
             }
             Value::Object(fields) => {
-                fields.iter().for_each(|(key, value)| visit(value, &format!("{path}.{key}"), found));
+                fields.iter().for_each(|(key, value)| visit(value, &format!("{path}.{key}"), kinds));
                 "object"
             }
         };
         // Some items of a list may have `null`.
-        let known = found.entry(path.to_owned()).or_insert(kind);
+        let known = kinds.entry(path.to_owned()).or_insert(kind);
         if known.is_empty() {
             *known = kind;
         }
     }
-    let mut found = BTreeMap::new();
-    visit(value, "", &mut found);
-    found
+
+    let mut kinds = BTreeMap::new();
+    visit(value, "", &mut kinds);
+    kinds
 }
 
 /// Checks the volume: its file system, all replicas, and the files that a restore has set aside. Backups continue in
 /// the same repository.
 fn holds_its_files(home: &Home, members: &[&str]) -> Result<()> {
-    notes_say(home, members, RESTORED)?;
+    wait_for_letter(home, members, RESTORED)?;
     home.run_here(&["volume", "check", NOTES])?;
     home.run_here(&["restore", NOTES, "--yes", "--undo"])?;
-    notes_say(home, members, SET_ASIDE)?;
+    wait_for_letter(home, members, SET_ASIDE)?;
     home.run_here(&["restore", NOTES, "--yes", "--keep"])?;
-    notes_run(home, members)?;
+    wait_for_notes(home, members)?;
     home.run_here(&["backup", "run", NOTES])?;
     home.run_here(&["backup", "check", NOTES]).map(drop)
 }

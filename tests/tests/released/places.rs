@@ -1,6 +1,6 @@
 //! A released program backs up to each kind of place. The current one recovers the home from each, and goes on there.
 
-use super::home::{COMMAND_S, NOTES, container, in_container, lab};
+use super::home::{COMMAND_TIMEOUT_S, NOTES, container, in_container, lab};
 use anyhow::{Context, Result, ensure};
 use std::path::Path;
 use thermidor_lab::home::Home;
@@ -39,7 +39,11 @@ fn is_recovered(released: &Path, server: Option<BackupServer>) -> Result<()> {
     let nas = home.lab.radiator("nas")?;
     let disk = UsbDisk::formatted(&home, "usb", "ext4")?;
     disk.plug(if server.is_some() { nas } else { salon }, MOUNTED)?;
-    let address = server.map_or(Ok(MOUNTED.to_owned()), |server| server.start(nas, MOUNTED))?;
+    let address = match server {
+        Some(server) => server.start(nas, MOUNTED)?,
+        None => MOUNTED.to_owned(),
+    };
+
     expect(add_backup(salon, &[&address, "--name", "far"], LOGIN_PASSWORD)?, true, "notes at far: done")?;
     in_notes(&home, "seq 500000 > /data/numbers; sync -f /data")?;
     expect(typed(salon, &["backup", "run", NOTES], "")?, true, "done")?;
@@ -55,7 +59,7 @@ fn is_recovered(released: &Path, server: Option<BackupServer>) -> Result<()> {
         disk.plug(home.lab.radiator("neuf")?, MOUNTED)?;
     }
     recover(&mut home, &words, &address, &login)?;
-    home.wait(COMMAND_S, "the notes to run", |status| status.runs_on(NOTES).is_some())?;
+    home.wait(COMMAND_TIMEOUT_S, "the notes to run", |status| status.runs_on(NOTES).is_some())?;
     ensure!(in_notes(&home, "seq 500000 | cmp - /data/numbers && echo whole")? == "whole");
 
     let neuf = home.lab.radiator("neuf")?;

@@ -33,9 +33,9 @@ fn replay_all(release: &str) -> Result<()> {
         let stored = RawValue::from_string(fs::read_to_string(kept().join(release).join(file))?)?;
         let recorded = serde_json::to_value(thermidor_migrate::state(&stored)?)?;
         let replayed = serde_json::to_value(as_daemon_answers(replayed(release, member)?))?;
-        let mut found = Vec::new();
-        find_differences("", &recorded, &replayed, EARLY_RELEASES.contains(&release), &mut found);
-        ensure!(found.is_empty(), "{member}'s log leads to another state:\n{}", found.join("\n"));
+        let mut differences = Vec::new();
+        find_differences("", &recorded, &replayed, EARLY_RELEASES.contains(&release), &mut differences);
+        ensure!(differences.is_empty(), "{member}'s log leads to another state:\n{}", differences.join("\n"));
     }
 
     for secret in &contents.uncommitted_secrets {
@@ -64,7 +64,13 @@ fn is_wording(path: &str) -> bool {
     is_refusal || (is_event && path.ends_with("/text"))
 }
 
-fn find_differences(path: &str, recorded: &Value, replayed: &Value, is_early: bool, found: &mut Vec<String>) {
+fn find_differences(
+    path: &str,
+    recorded: &Value,
+    replayed: &Value,
+    is_early: bool,
+    differences: &mut Vec<String>,
+) {
     // A daemon answers with the values of sealed texts, and the log has their placeholders.
     let is_placeholder = |text: &str| text.contains('\0') || is_sealed_text(text);
     let is_sealed = path.starts_with("/declared/") && replayed.as_str().is_some_and(is_placeholder);
@@ -76,15 +82,21 @@ fn find_differences(path: &str, recorded: &Value, replayed: &Value, is_early: bo
     match (recorded, replayed) {
         (Value::Object(one), Value::Object(other)) => {
             for key in BTreeSet::from_iter(one.keys().chain(other.keys())) {
-                find_differences(&format!("{path}/{key}"), &recorded[key], &replayed[key], is_early, found);
+                find_differences(
+                    &format!("{path}/{key}"),
+                    &recorded[key],
+                    &replayed[key],
+                    is_early,
+                    differences,
+                );
             }
         }
         (Value::Array(one), Value::Array(other)) => {
-            for place in 0..one.len().max(other.len()) {
-                let path = format!("{path}/{place}");
-                find_differences(&path, &recorded[place], &replayed[place], is_early, found);
+            for index in 0..one.len().max(other.len()) {
+                let path = format!("{path}/{index}");
+                find_differences(&path, &recorded[index], &replayed[index], is_early, differences);
             }
         }
-        _ => found.push(format!("{path} was {recorded}, and is {replayed}")),
+        _ => differences.push(format!("{path} was {recorded}, and is {replayed}")),
     }
 }

@@ -1,8 +1,8 @@
 //! What a person does with a release before its disks are stored. The script uses only documented commands.
 
 use super::home::{
-    CAVE, CHALET, COMMAND_S, Holdings, MAISON, MEMBERS, NOTES, RESTORED, SET_ASIDE, StoredFile, container,
-    holds, in_container, lab, notes_say, run_command, tag_released_base,
+    CAVE, CHALET, COMMAND_TIMEOUT_S, Holdings, MAISON, MEMBERS, NOTES, RESTORED, SET_ASIDE, StoredFile,
+    container, holds, in_container, lab, run_command, tag_released_base, wait_for_letter,
 };
 use anyhow::{Result, anyhow, ensure};
 use std::fs;
@@ -96,7 +96,7 @@ services:
             let has_notes = status.runs_on(self.notes_name).is_some();
             has_notes && all_run_on(status, &MEMBERS) && MEMBERS.iter().all(|member| status.in_sync(member))
         };
-        home.wait(COMMAND_S, "the services to run", is_whole).map(drop)
+        home.wait(COMMAND_TIMEOUT_S, "the services to run", is_whole).map(drop)
     }
 }
 
@@ -109,7 +109,7 @@ pub fn all_run_on(status: &Status, radiators: &[&str]) -> bool {
 /// The result of the script.
 pub struct Filled {
     pub home: Home,
-    /// As it was printed.
+    /// The recovery kit, as it was printed.
     pub kit: String,
     pub backed_up: Holdings,
 }
@@ -124,16 +124,18 @@ pub fn run(
     midway: fn(&Home) -> Result<()>,
 ) -> Result<Filled> {
     let mut home = Home::new(lab(name, &MAISON, binary.to_owned(), images)?, MAISON[0]);
-    found_both(&mut home)?;
+    create_both_homes(&mut home)?;
+
     let is_first = release == FIRST_RELEASE;
     let notes_name = if is_first { NOTES } else { "carnet" };
     let first = Revision { notes_name, notes_image: IMAGES[0], has_build: false, has_app: false };
     write_project(&home, !is_first)?;
     home.set_secret("notes/token", "thym-et-romarin")?;
     set_password(&home)?;
+
     home.befriend(CHALET, MAISON[0], "maison")?;
     first.apply(&home)?;
-    home.wait_for_only_friend(COMMAND_S, MAISON[0])?;
+    home.wait_for_only_friend(COMMAND_TIMEOUT_S, MAISON[0])?;
     back_up(&home, notes_name)?;
 
     midway(&home)?;
@@ -153,7 +155,7 @@ pub fn run(
 }
 
 /// The machines get their addresses in the order of [`super::home::MACHINES`].
-fn found_both(home: &mut Home) -> Result<()> {
+fn create_both_homes(home: &mut Home) -> Result<()> {
     home.form()?;
     for machine in [CHALET, CAVE] {
         home.lab.add(machine)?.engine_ready()?;
@@ -161,7 +163,7 @@ fn found_both(home: &mut Home) -> Result<()> {
     }
     home.join(CAVE, &[])?;
     home.start_units(CAVE, true)?;
-    home.wait(COMMAND_S, "three voters", |status| status.voters() == MEMBERS.len())?;
+    home.wait(COMMAND_TIMEOUT_S, "three voters", |status| status.voters() == MEMBERS.len())?;
 
     let address = home.lab.radiator(CHALET)?.address();
     let yaml = format!(
@@ -182,6 +184,7 @@ fn write_project(home: &Home, has_app: bool) -> Result<()> {
     let dockerfile = format!("FROM {image}\nCOPY page /page\nCMD [\"sleep\", \"infinity\"]\n");
     fs::write(folder.join("welcome/Dockerfile"), dockerfile)?;
     fs::write(folder.join("welcome/page"), WELCOME)?;
+
     if has_app {
         let compose = format!(
             "services:\n  writer:\n    image: {image}\n    command: [ sleep, infinity ]\n    stop_grace_period: 1s\n    \
@@ -218,7 +221,7 @@ fn change_tag_and_restore(home: &Home, revision: Revision, consent: &str) -> Res
     let is_new = format!("test \"$IMAGE\" = {}", IMAGES[1]);
     in_notes(home, &format!("{is_new}; echo {SET_ASIDE} > /data/letter; sync -f /data"))?;
     succeed(home, &format!("restore notes --from alpes{consent}"), "")?;
-    notes_say(home, &MEMBERS, RESTORED)
+    wait_for_letter(home, &MEMBERS, RESTORED)
 }
 
 /// Runs a command, with more time than [`Home::run_here`] allows.

@@ -27,6 +27,7 @@ fn the_released_package_hands_over_layers_and_completed_jobs() -> Result<()> {
     let packaged = home_from_released_package("released-layers")?;
     let home = &packaged.home;
     let in_web = |script: &str| eventually(script, || in_part(home, "notes", "web", script));
+
     let with_sensor = |yaml: String, name: &&str| {
         yaml.replace(&format!("  {name}: {{ heats: room, power: 250 }}\n"), &hall(name))
     };
@@ -42,8 +43,8 @@ fn the_released_package_hands_over_layers_and_completed_jobs() -> Result<()> {
     set_cold(home, "bureau", true)?;
     let runs = in_web("cat /data/log")?;
 
-    let (done, text) = packaged.upgrade(&[&packaged.package("2")])?;
-    ensure!(done, "{text}");
+    let (has_succeeded, text) = packaged.upgrade(&[&packaged.package("2")])?;
+    ensure!(has_succeeded, "{text}");
     ensure_upgraded(&packaged)?;
     assert_eq!(radiator_of(home, "notes")?.name(), "salon");
     assert_eq!(in_web("cat /etc/app.conf")?, "version 2");

@@ -22,7 +22,8 @@ use thermidor_tests::homes::three_radiators::RADIATORS;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Redis must keep its keys and a client's connection through the fault, and the app its processes, epoch and replicas.
+/// Redis must keep its keys and a client's connection through the fault, and the app its processes, epoch and
+/// replicas.
 fn goes_on_after(home: &Home, round: &str, fault: impl FnOnce(&Radiator) -> Result<()>) -> Result<()> {
     let active = settle(home)?;
     let mut redis = Redis::connect(home, home.lab.floating())?;
@@ -39,10 +40,10 @@ fn goes_on_after(home: &Home, round: &str, fault: impl FnOnce(&Radiator) -> Resu
     Ok(())
 }
 
-/// The radiators' names, with the active one at this place.
-fn order_with(active: &Radiator, place: usize) -> Vec<&str> {
+/// Returns the radiators' names, with the active one at `position`.
+fn order_with(active: &Radiator, position: usize) -> Vec<&str> {
     let mut order: Vec<&str> = RADIATORS.into_iter().filter(|name| *name != active.name()).collect();
-    order.insert(place, active.name());
+    order.insert(position, active.name());
     order
 }
 
@@ -69,9 +70,9 @@ fn an_app_goes_on_after_cuts_of_3_40_and_180_seconds() -> Result<()> {
 
 fn cut_for_3_40_and_180_seconds(home: &Home) -> Result<()> {
     // The active's link returns last, first and second. With the second link the home has a majority.
-    for (outage_s, place, apart_s) in [(3, 2, 1), (40, 0, 10), (180, 1, 15)] {
+    for (outage_s, position, apart_s) in [(3, 2, 1), (40, 0, 10), (180, 1, 15)] {
         goes_on_after(home, &format!("cut-{outage_s}"), |active| {
-            Ok(home.lab.reboot_switch(outage_s * SECOND, &order_with(active, place), apart_s * SECOND)?)
+            Ok(home.lab.reboot_switch(outage_s * SECOND, &order_with(active, position), apart_s * SECOND)?)
         })?;
     }
     Ok(home.lab.ensure_no_panic()?)
@@ -99,6 +100,7 @@ fn an_app_goes_on_after_a_crash_of_the_only_voters_daemon() -> Result<()> {
         let keep_writing =
             format!("{write}; (while [ ! -e /tmp/enough ]; do {write}; done) >/dev/null 2>&1 &");
         in_part(&home, APP, "uploads", &keep_writing)?;
+
         active.unit("run", |daemon| daemon.down9())?;
         wait_until_frozen(active)?;
         sleep(10 * SECOND);
@@ -163,6 +165,7 @@ fn cut_during_a_backup(home: &Home) -> Result<()> {
                 ensure!(home.lab.radiators().iter().any(|it| !it.pids_where(is_backup).is_empty()));
                 Ok(())
             })?;
+
             home.lab.switch_off()?;
             sleep(10 * SECOND);
             wait_until_frozen(active)?;
@@ -188,6 +191,7 @@ fn shut_down_during_a_cut(mut home: Home) -> Result<()> {
             ensure!(processes(active).is_empty(), "it is still there");
             Ok(())
         })?;
+
         active.power_off()?;
         home.lab.switch_on()?;
         home.wait(APP_PATIENCE_S, "a failover", |s| s.runs_on(APP).is_some_and(|on| on != name)).map(drop)
@@ -238,15 +242,18 @@ fn an_isolated_loser_sends_and_writes_nothing_and_is_killed_when_it_learns() -> 
     let others: Vec<&str> = RADIATORS.into_iter().filter(|other| *other != name).collect();
     home.switch_to(others[0]);
     let loser = home.lab.radiator(&name)?;
+
     let listener = home.lab.as_client(|| TcpListener::bind((Ipv4Addr::UNSPECIFIED, LISTENER_PORT)))??;
     listener.set_nonblocking(true)?;
     let (mut outgoing, _) = eventually("the app's own connection", || Ok(listener.accept()?))?;
     outgoing.read_exact(&mut [0])?;
+
     let mut redis = Redis::connect(&home, loser.address())?;
     let mut download = home.lab.as_client(|| TcpStream::connect((loser.address(), 6379)))??;
     download.write_all(b"SETRANGE film 20000000 .\r\nGET film\r\n")?;
     wait_for_backlog(&outgoing)?;
     wait_for_backlog(&download)?;
+
     let image = loser.paths()?.volume(APP).join("image");
     let content = || {
         Ok::<_, anyhow::Error>(blake3::Hasher::new().update_reader(std::fs::File::open(&image)?)?.finalize())
@@ -262,6 +269,7 @@ fn an_isolated_loser_sends_and_writes_nothing_and_is_killed_when_it_learns() -> 
         let late = drain(connection)? - arrived;
         ensure_kept(late == 0, || format!("two actives: {name} of the loser has sent {late} queued bytes"))?;
     }
+
     let written = content()?;
     redis.send("PING")?;
     sleep(5 * SECOND);
@@ -273,12 +281,13 @@ fn an_isolated_loser_sends_and_writes_nothing_and_is_killed_when_it_learns() -> 
         ensure!(processes(loser).is_empty(), "it is still there");
         Ok(())
     })?;
+
     let sent = drain(&mut outgoing)? + drain(&mut download)?;
-    let answer = redis.answer();
-    ensure_kept(sent == 0 && answer.is_err(), || {
-        format!("two actives: the loser has sent {sent} bytes, and has answered {answer:?}")
+    let response = redis.read_response();
+    ensure_kept(sent == 0 && response.is_err(), || {
+        format!("two actives: the loser has sent {sent} bytes, and has answered {response:?}")
     })?;
-    ensure!(answer.is_err_and(|e| e.kind() != ErrorKind::WouldBlock), "its client is left waiting");
+    ensure!(response.is_err_and(|e| e.kind() != ErrorKind::WouldBlock), "its client is left waiting");
     settle(&home)?;
     Ok(home.lab.ensure_no_panic()?)
 }

@@ -8,7 +8,7 @@ use thermidor_tests::homes::apps::{
     APP_PATIENCE_S, declare_apps, eventually, wait_for_address_at, wait_until_whole, write_project_file,
 };
 
-/// It is the principal service by its name, so the vote stays with it.
+/// The principal service by its name, so that the vote stays with it.
 const BELL: &str = "\
 services:
   web:
@@ -31,6 +31,7 @@ fn an_only_voter_that_loses_its_carrier_takes_nothing_from_the_other_radiator() 
     let bell = "bell: { compose: ./apps/bell, size: 64m, place: { only: [salon] }, replicas: 1 }";
     declare_apps(&home, &[bell, "shop: { compose: ./apps/shop, size: 256m }"])?;
     wait_until_whole(&home, APP)?;
+
     eventually("the move to be accepted", || home.run_here(&["move", APP, "bureau"]))?;
     let are_apart = |s: &Status| {
         s.runs_on(APP) == Some("bureau")

@@ -20,9 +20,11 @@ use thermidor_tests::homes::uploads::UploadApp;
 pub const APP: &str = "shop";
 /// The port on the client's machine to which the app sends bytes.
 pub const LISTENER_PORT: u16 = 9000;
+
 const UPLOADS: UploadApp = UploadApp { name: APP, port: 8000 };
-const UPLOAD_MAX: Duration = Duration::from_secs(5);
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(5);
 const UPLOAD_INTERVAL: Duration = Duration::from_millis(200);
+
 const KEYS: usize = 150;
 
 pub fn form(test: &str, radiators: &[&str]) -> Result<Home> {
@@ -62,7 +64,7 @@ pub struct Instance {
     pub processes: BTreeSet<u32>,
     pub epoch: u64,
     pub in_sync: BTreeSet<NodeId>,
-    /// It also shows a replica that has left the set and joined it again.
+    /// A change of this version also shows a replica that has left the set and joined it again.
     pub set_version: u64,
 }
 
@@ -86,7 +88,7 @@ impl Redis {
     pub fn connect(home: &Home, ip: Ipv4Addr) -> Result<Self> {
         eventually("Redis to answer", || {
             let to = SocketAddr::from((ip, 6379));
-            let stream = home.lab.as_client(|| TcpStream::connect_timeout(&to, UPLOAD_MAX))??;
+            let stream = home.lab.as_client(|| TcpStream::connect_timeout(&to, UPLOAD_TIMEOUT))??;
             stream.set_read_timeout(Some(Duration::from_secs(APP_PATIENCE_S)))?;
             let mut redis = Self(Lines::new(stream));
             redis.expect("PING", "+PONG")?;
@@ -98,14 +100,14 @@ impl Redis {
         self.0.send_line(command).with_context(|| format!("send {command}"))
     }
 
-    pub fn answer(&mut self) -> std::io::Result<String> {
+    pub fn read_response(&mut self) -> std::io::Result<String> {
         self.0.read_line()
     }
 
     pub fn expect(&mut self, command: &str, wanted: &str) -> Result<()> {
         self.send(command)?;
-        let answer = self.answer().with_context(|| format!("the answer to {command}"))?;
-        ensure!(answer == wanted, "Redis answers {command} with {answer}, not {wanted}");
+        let response = self.read_response().with_context(|| format!("the answer to {command}"))?;
+        ensure!(response == wanted, "Redis answers {command} with {response}, not {wanted}");
         Ok(())
     }
 
@@ -123,7 +125,7 @@ impl Redis {
 /// Causes a fault while a client uploads. Afterwards the app must accept uploads, and have all that it has confirmed.
 pub fn under_uploads(home: &Home, round: &str, fault: impl FnOnce() -> Result<()>) -> Result<()> {
     let to = SocketAddr::from((home.lab.floating(), UPLOADS.port));
-    let upload = |name: &str| UPLOADS.upload(to, &format!("files/{name}"), &name.repeat(100), UPLOAD_MAX);
+    let upload = |name: &str| UPLOADS.upload(to, &format!("files/{name}"), &name.repeat(100), UPLOAD_TIMEOUT);
     let is_over = AtomicBool::new(false);
     let keep_uploading = || {
         let numbers = (0..).take_while(|_| !is_over.load(Ordering::Relaxed));
@@ -141,6 +143,7 @@ pub fn under_uploads(home: &Home, round: &str, fault: impl FnOnce() -> Result<()
         })
         .and_then(|()| fault())
         .and_then(|()| eventually("an upload", || home.lab.as_client(|| upload(round))?));
+
         is_over.store(true, Ordering::Relaxed);
         let confirmed = client.join().expect("the client ends")?;
         outcome.map(|()| confirmed)

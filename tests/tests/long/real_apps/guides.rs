@@ -1,6 +1,7 @@
 //! The steps of each app, with its own tools and interfaces.
 
-/// `&str` is a shell script on a client, with the app at `$URL`; a list is the arguments of `thermidor`.
+/// The steps of one app. A step that is a `&str` is a shell script on a client, with the app at `$URL`. A list is
+/// the arguments of `thermidor`.
 pub struct Guide {
     pub app: &'static str,
     pub port: u16,

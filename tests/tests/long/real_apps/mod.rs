@@ -19,7 +19,7 @@ use thermidor_tests::homes::recovery::wait_for_backup;
 /// Commands are given on the first, and the apps run on the others until the last loses power.
 const RADIATORS: [&str; 3] = ["salon", "bureau", "cave"];
 const FIRST_NOTE: &str = "first-note";
-const COMMAND_MAX_S: u64 = 600;
+const COMMAND_TIMEOUT_S: u64 = 600;
 
 #[test]
 fn three_real_apps_live_from_their_installation_to_a_restore() -> Result<()> {
@@ -28,20 +28,24 @@ fn three_real_apps_live_from_their_installation_to_a_restore() -> Result<()> {
     let home =
         Home::new(Lab::new(&format!("real-apps-{}", std::process::id()), &RADIATORS, options)?, RADIATORS[0]);
     home.form_with(&["--slow=3"])?;
+
     let projects = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/long/real_apps/apps");
     output(Command::new("cp").args(["-r", projects]).arg(in_projects(&home, "")?))?;
     home.set_secret("motto", moving_out::MOTTO)?;
     apply(&home, "")?;
+
     for step in [install, edit_a_setting, export, move_under_requests] {
         for guide in &GUIDES {
             step(&home, guide).context(guide.app)?;
         }
     }
+
     let notes = cut_power_under_writes(&home)?;
     for (guide, notes) in GUIDES.iter().zip(&notes) {
         wait_for_notes(&home, guide, notes)?;
     }
     home.lab.radiator(RADIATORS[2])?.power_on()?;
+
     upgrade(&home)?;
 
     let homes = FriendHomes::befriend(home)?;
@@ -62,11 +66,13 @@ fn images() -> Vec<Image> {
             "RUN rm -r /var/www/html && ln -s /usr/share/{app} /var/www/html && a2disconf '*'\nEXPOSE 80\n"
         ) + r#"CMD ["sh", "-c", ". /etc/apache2/envvars; rm -f $APACHE_PID_FILE; exec apache2 -DFOREGROUND"]"#
     };
+
     let mut all = vec![
         image("thermidor/real-apps:12", include_str!("bookworm.dockerfile")),
         image("thermidor/real-apps:13", include_str!("trixie.dockerfile")),
         image("debian/mariadb:12", include_str!("mariadb.dockerfile")),
     ];
+
     for (guide, lines) in
         GUIDES.iter().zip([r#"CMD ["radicale"]"#.into(), apache("dokuwiki"), apache("wordpress")])
     {
@@ -86,7 +92,7 @@ fn apply(home: &Home, more: &str) -> Result<()> {
 
 fn thermidor(home: &Home, args: &[&str]) -> Result<String> {
     println!("  # thermidor {}", args.join(" "));
-    Ok(output(&mut home.lab.radiator(RADIATORS[0])?.thermidor_command(args, COMMAND_MAX_S)?)?)
+    Ok(output(&mut home.lab.radiator(RADIATORS[0])?.thermidor_command(args, COMMAND_TIMEOUT_S)?)?)
 }
 
 fn as_client(home: &Home, guide: &Guide, script: &str, note: &str) -> Result<String> {
@@ -144,7 +150,7 @@ fn export(home: &Home, guide: &Guide) -> Result<()> {
 fn move_under_requests(home: &Home, guide: &Guide) -> Result<()> {
     eventually("its radiator", || move_app(home, guide.app, RADIATORS[1]))?;
     eventually("the move", || thermidor(home, &["move", guide.app, RADIATORS[2], "--no-wait"]))?;
-    home.wait(COMMAND_MAX_S, "the app to leave", |status| {
+    home.wait(COMMAND_TIMEOUT_S, "the app to leave", |status| {
         status.service(guide.app).is_some_and(|app| app.active.as_deref() != Some(RADIATORS[1]))
     })?;
     shows(home, guide, guide.read, &[FIRST_NOTE])?;
@@ -170,6 +176,7 @@ fn cut_power_under_writes(home: &Home) -> Result<Vec<Vec<String>>> {
         println!("{} has confirmed {} notes", guide.app, notes.len());
         notes
     };
+
     std::thread::scope(|scope| {
         let writers = GUIDES.map(|guide| scope.spawn(move || write(guide)));
         let cut = eventually("writes to each app", || {
@@ -181,7 +188,7 @@ fn cut_power_under_writes(home: &Home) -> Result<Vec<Vec<String>>> {
     })
 }
 
-/// From Debian 12's versions to those of Debian 13, by editing the tags.
+/// Upgrades from Debian 12's versions to those of Debian 13, by editing the tags.
 fn upgrade(home: &Home) -> Result<()> {
     let mut versions = Vec::new();
     for guide in &GUIDES {
@@ -189,14 +196,18 @@ fn upgrade(home: &Home) -> Result<()> {
         versions.push(thermidor(home, guide.version)?);
         edit(home, guide, "compose.yaml", &format!("{}:12", guide.image), &format!("{}:13", guide.image))?;
     }
+
     apply(home, "")?;
     for (guide, old) in GUIDES.iter().zip(versions) {
         let new = eventually("the new version", || {
             shows(home, guide, guide.read, &[FIRST_NOTE])?;
-            Some(thermidor(home, guide.version)?).filter(|new| *new != old).context("it is the old one")
+            let version = thermidor(home, guide.version)?;
+            (version != old).then_some(version).context("it is the old one")
         })?;
         println!("{}: from {} to {}", guide.app, old.trim(), new.trim());
-        guide.migrate.map(|script| as_client(home, guide, script, "")).transpose()?;
+        if let Some(script) = guide.migrate {
+            as_client(home, guide, script, "")?;
+        }
         as_client(home, guide, guide.write, "newer-note")?;
     }
     Ok(())
@@ -207,7 +218,7 @@ fn restore(home: &Home, guide: &Guide, notes: &[String]) -> Result<()> {
     wait_for_notes(home, guide, notes)?;
     thermidor(home, guide.destroy)?;
     ensure!(shows(home, guide, guide.read, &[FIRST_NOTE]).is_err(), "nothing was destroyed");
-    // It is refused while the new version is on trial.
+    // A restore is refused while the new version is on trial.
     eventually("the restore", || thermidor(home, guide.restore))?;
     wait_for_notes(home, guide, notes)?;
     shows(home, guide, guide.read, &["newer-note"])

@@ -32,6 +32,7 @@ pub fn move_out(home: &Home, notes: &[String]) -> Result<()> {
 
     eventually("the home's blog to be gone", || thermidor(home, &["volume", "rm", "blog", "--yes"]))?;
     eventually("its port", || docker_compose(salon, &folder, &["up", "--detach"]))?;
+
     // The lab's engines publish no ports.
     let container = docker_compose(salon, &folder, &["ps", "--quiet", "wordpress"])?;
     let format = "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}";
@@ -39,6 +40,7 @@ pub fn move_out(home: &Home, notes: &[String]) -> Result<()> {
     let read = format!("URL=http://{}; {} -sSf --noproxy '*' --max-time 100", address.trim(), WORDPRESS.read);
     let posts = eventually("the posts", || Ok(salon.run("sh", &["-ec", &read])?))?;
     ensure!(posts.contains("last-note") && notes.iter().all(|note| posts.contains(note)), "{posts}");
+
     let copied = docker_compose(salon, &folder, &["exec", "-T", "db", "sh", "-ec", SHOW_FILES])?;
     ensure!(copied.trim() == files, "{copied} instead of {files}");
     Ok(())
@@ -48,7 +50,7 @@ fn fail_to_export(home: &Home) -> Result<()> {
     let salon = home.lab.radiator(RADIATORS[0])?;
     let interrupting_du = "mkdir slow; printf '#!/bin/sh\\nkill -INT $PPID; exec sleep 600\\n' > slow/du; \
                            chmod +x slow/du; PATH=$PWD/slow:$PATH";
-    for (before, folder, why) in [
+    for (before, folder, reason) in [
         ("true", "apps", "is not empty"),
         (
             "mkdir small; mount -t tmpfs -o size=1m none small; trap 'umount small' EXIT",
@@ -62,10 +64,11 @@ fn fail_to_export(home: &Home) -> Result<()> {
             salon.dir().display(),
             thermidor_tests::program("thermidor")?.display()
         );
-        let refusal = salon.run("sh", &["-ec", &script]).err().context(why)?;
-        ensure!(refusal.to_string().contains(why), "{refusal}");
+        let refusal = salon.run("sh", &["-ec", &script]).err().context(reason)?;
+        ensure!(refusal.to_string().contains(reason), "{refusal}");
         ensure_no_snapshot(home)?;
     }
+
     ensure!(salon.dir().join("cut").read_dir()?.next().is_none());
     Ok(())
 }

@@ -23,6 +23,7 @@ fn the_remedies_for_an_app_work() -> Result<()> {
     let home = &new_home("remedies-apps", &["salon"], None)?;
     let salon = home.lab.radiator("salon")?;
 
+    // The image's name is wrong.
     write_project_file(home, "notes/compose.yaml", &COMPOSE.replace("python:3.11-slim", "localhost:1/none"))?;
     home.apply(YAML)?;
     shown(home, ServiceDown)?;
@@ -35,12 +36,14 @@ fn the_remedies_for_an_app_work() -> Result<()> {
     advice.run("thermidor apply", "y\n")?;
     advice.is_cured()?;
 
+    // A part crashes.
     apply_compose(home, "python3 /notes.py", "python3 /ntoes.py")?;
     let advice = shown(home, PartUnwell)?;
     ensure!(advice.run("thermidor logs", "")?.contains("can't open file '/ntoes.py'"));
     correct_compose(home)?;
     advice.is_cured()?;
 
+    // The app hangs.
     let pid = salon
         .pids_where(|words| words.get(1).is_some_and(|it| it == "/notes.py"))
         .pop()
@@ -52,13 +55,15 @@ fn the_remedies_for_an_app_work() -> Result<()> {
     advice.run("thermidor restart", "")?;
     advice.is_cured()?;
 
+    // The volume is full.
     in_part(home, "notes", "app", "! dd if=/dev/zero of=/data/film bs=64k conv=fsync")?;
     let advice = shown(home, VolumeFull)?;
-    // Growing it takes CAP_SYS_RESOURCE, which the lab may lack.
+    // Growing the volume takes CAP_SYS_RESOURCE, which the lab may lack.
     advice.says("delete files")?;
     terminal(salon, "thermidor exec notes/app -- rm /data/film </dev/null", "")?;
     advice.is_cured()?;
 
+    // Another program has the port.
     let other_program = salon.on_network(|| std::net::TcpListener::bind("0.0.0.0:8081"))??;
     apply_compose(home, "8080:8000", "8080:8000, 8081:8000")?;
     let advice = shown(home, PortBlocked)?;
@@ -68,6 +73,7 @@ fn the_remedies_for_an_app_work() -> Result<()> {
     advice.is_cured()?;
     greets(home, salon.address(), 8081, "hello")?;
 
+    // A new service lacks its secret, and then ends.
     let shop = "services:\n  shop: { image: 'python:3.11-slim', stop_grace_period: 1s, ports: [ '8082:8000' ], \
                 environment: { WORD: 'secret:word' }, command: [ sh, -c, 'printf $$WORD >index.html; pyhton3 -m http.server' ] }\n";
     edit(home, "apps:", &format!("{shop}apps:"))?;
@@ -82,6 +88,7 @@ fn the_remedies_for_an_app_work() -> Result<()> {
     advice.is_cured()?;
     greets(home, salon.address(), 8082, "sesame")?;
 
+    // A mount goes away.
     let mount = "mkdir -p /run/media/nas; mount -t tmpfs nas /run/media/nas; echo reel >/run/media/nas/film";
     shell(salon, mount)?;
     write_project_file(
@@ -112,11 +119,13 @@ fn a_site_with_only_server_errors_is_a_problem_and_is_not_restarted() -> Result<
     let started =
         || salon.run("docker", &["inspect", "-f", "{{.State.StartedAt}}", &container_of("notes", "app")]);
     let before = started()?;
+
     let advice = shown(home, SiteFailing)?;
     ensure!(home.run_here(&["status"])?.contains("notes is unhealthy") && started()? == before);
     ensure!(advice.run("thermidor logs", "")?.contains("GREETING is wrong"));
     correct_compose(home)?;
     advice.is_cured()?;
+
     let site = [
         "-sSk",
         "--noproxy",

@@ -35,29 +35,30 @@ fn no_way_of_changing_the_home_undoes_another() -> Result<()> {
     );
     std::fs::write(salon.dir().join("home.yaml"), YAML.replace("radiators:", &head))?;
     typed(salon, "cp -r $OLDPWD/home.yaml $OLDPWD/apps .; thermidor apply", "y\n")?;
-    let has = |all: &[&str]| {
+
+    let ensure_yaml_has = |all: &[&str]| {
         let text = home.run_here(&["home-yaml"])?;
-        ensure!(all.iter().all(|words| text.contains(words)), "{text}");
+        ensure!(all.iter().all(|expected| text.contains(expected)), "{text}");
         Ok(())
     };
 
     add_on_page(home, bureau)?;
     let change = "sed -i s/hello/salut/ apps/notes/compose.yaml; sed -i 's/power: 20/power: 21/' home.yaml";
     ensure!(typed(salon, &format!("{change}; thermidor apply"), "y\ny\n")?.contains("Do that first?"));
-    has(&["paged:", "power: 21"])?;
+    ensure_yaml_has(&["paged:", "power: 21"])?;
     greets(home, salon.address(), 8080, "salut")?;
 
     home.run_here(&["target", "salon", "23"])?;
-    let said = typed(bureau, "thermidor add greeter --set TITLE=b --yes; ls -A | xargs", "")?;
+    let printed = typed(bureau, "thermidor add greeter --set TITLE=b --yes; ls -A | xargs", "")?;
     ensure!(
-        said.contains("The project of notes is not on this machine")
-            && said.ends_with("\ngreeter home.yaml\n")
+        printed.contains("The project of notes is not on this machine")
+            && printed.ends_with("\ngreeter home.yaml\n")
     );
     edit_with(salon, "thermidor edit", "power: 21", "power: 22")?;
     ensure!(home.run_here(&["status"])?.contains("23.0 °C"));
 
-    let said = typed(salon, "thermidor home-yaml >home.yaml; thermidor apply; test ! -e greeter", "")?;
-    ensure!(said.contains("The project of greeter is not on this machine") && !said.contains("Apply?"));
+    let printed = typed(salon, "thermidor home-yaml >home.yaml; thermidor apply; test ! -e greeter", "")?;
+    ensure!(printed.contains("The project of greeter is not on this machine") && !printed.contains("Apply?"));
 
     let change = "sed -i s/salut/hallo/ apps/notes/compose.yaml";
     typed(bureau, &format!("thermidor home-yaml --update; {change}; thermidor apply"), "y\n")?;
@@ -68,7 +69,7 @@ fn no_way_of_changing_the_home_undoes_another() -> Result<()> {
     ensure!(
         !typed(salon, "thermidor add greeter --name third --set TITLE=c --yes", "")?.contains("apps.notes")
     );
-    has(&["paged:", "greeter:", "third:", "power: 22"])?;
+    ensure_yaml_has(&["paged:", "greeter:", "third:", "power: 22"])?;
     greets(home, salon.address(), 8080, "hallo")?;
 
     let extra = "apps/notes/compose.override.yaml";
@@ -81,14 +82,14 @@ fn no_way_of_changing_the_home_undoes_another() -> Result<()> {
         greets(home, salon.address(), 8080, greeting)?;
     }
 
-    let said = edit_with(salon, "cd /run/mine; rm -r third; thermidor edit", "power: 22", "power: 23")?;
-    ensure!(said.contains("The project of third is not on this machine"));
+    let printed = edit_with(salon, "cd /run/mine; rm -r third; thermidor edit", "power: 22", "power: 23")?;
+    ensure!(printed.contains("The project of third is not on this machine"));
     typed(
         bureau,
         "sed -i 's/power: 22/power: 99/' home.yaml; thermidor add greeter --name sixth --set TITLE=e --yes",
         "",
     )?;
-    has(&["fifth:", "sixth:", "power: 23"])?;
+    ensure_yaml_has(&["fifth:", "sixth:", "power: 23"])?;
     typed(bureau, "grep 'power: 99' replaced-*/home.yaml; thermidor home-yaml | cmp - home.yaml", "")?;
 
     // A project with an absolute path is read in its place, also by an `edit` in a scratch folder.
@@ -104,36 +105,36 @@ fn no_way_of_changing_the_home_undoes_another() -> Result<()> {
         "y\n",
     )?;
     typed(salon, "sed -i s/hallo/mine/ apps/notes/compose.yaml", "")?;
-    let said = typed(salon, "! thermidor edit; grep mine apps/notes/compose.yaml", "n\n")?;
-    ensure!(said.contains("Set them aside"));
-    let said = edit_with(salon, "thermidor edit --yes </dev/null", "power: 23", "power: 24")?;
-    ensure!(!said.contains("apps.notes"));
-    let aside = said.lines().find_map(|it| it.split_once("your version is now ")).context("no warning")?.1;
+    let printed = typed(salon, "! thermidor edit; grep mine apps/notes/compose.yaml", "n\n")?;
+    ensure!(printed.contains("Set them aside"));
+    let printed = edit_with(salon, "thermidor edit --yes </dev/null", "power: 23", "power: 24")?;
+    ensure!(!printed.contains("apps.notes"));
+    let aside = printed.lines().find_map(|it| it.split_once("your version is now ")).context("no warning")?.1;
     typed(salon, &format!("grep mine {aside}; grep ciao apps/notes/compose.yaml"), "")?;
 
     // A fresh clone of old files has a new date, and no record.
     let clone = "mkdir clone; cd clone; thermidor home-yaml | sed 's/power: 24/power: 98/' >home.yaml";
     let add = "thermidor add greeter --name seventh --set TITLE=f --web none";
-    let said = typed(bureau, &format!("{clone}; ! {add}; grep 'power: 98' home.yaml"), "n\n")?;
-    ensure!(said.contains("Set them aside"));
-    has(&["power: 24"])?;
-    let said = typed(bureau, &format!("cd clone; ! {add} </dev/null; grep 'power: 98' home.yaml"), "")?;
-    ensure!(said.contains("nothing was changed"));
-    has(&["power: 24"])?;
+    let printed = typed(bureau, &format!("{clone}; ! {add}; grep 'power: 98' home.yaml"), "n\n")?;
+    ensure!(printed.contains("Set them aside"));
+    ensure_yaml_has(&["power: 24"])?;
+    let printed = typed(bureau, &format!("cd clone; ! {add} </dev/null; grep 'power: 98' home.yaml"), "")?;
+    ensure!(printed.contains("nothing was changed"));
+    ensure_yaml_has(&["power: 24"])?;
 
-    let said = typed(bureau, "! VISUAL='sed -i /^stores/d' thermidor edit", "n\nn\n")?;
-    ensure!(said.contains("~ stores: ") && said.matches("error:").count() == 1);
-    let said =
+    let printed = typed(bureau, "! VISUAL='sed -i /^stores/d' thermidor edit", "n\nn\n")?;
+    ensure!(printed.contains("~ stores: ") && printed.matches("error:").count() == 1);
+    let printed =
         typed(bureau, "echo 'hom: a' >bad.yaml; ! TERM=xterm NO_COLOR=1 thermidor apply bad.yaml", "")?;
-    ensure!(said.contains("unknown key") && !said.contains('\x1b'));
+    ensure!(printed.contains("unknown key") && !printed.contains('\x1b'));
 
     // The own file is saved while the editor is open. Both texts stay.
     let editor = "VISUAL=\"echo '# saved' >>home.yaml; echo '# typed' >>\"";
     let line = format!(
         "mkdir twice; cd twice; thermidor home-yaml --update; ! {editor} thermidor edit --yes; grep '# saved' home.yaml"
     );
-    let said = typed(bureau, &line, "")?;
-    let kept = said
+    let printed = typed(bureau, &line, "")?;
+    let kept = printed
         .split_once("your text is in")
         .and_then(|it| it.1.split_whitespace().next())
         .context("no hint")?;
@@ -145,9 +146,10 @@ fn no_way_of_changing_the_home_undoes_another() -> Result<()> {
     let line =
         format!("mkdir racing; cd racing; mkfifo slow; (exec 3>slow; {edit}; echo TITLE=h >&3) & {add}");
     ensure!(typed(bureau, &line, "")?.contains("changed from elsewhere meanwhile"));
-    has(&["# meanwhile"])?;
+    ensure_yaml_has(&["# meanwhile"])?;
 
-    // `add` waits for its answers, with the projects borrowed, until it is interrupted. Only an empty folder can be removed.
+    // `add` waits for its answers, with the projects borrowed, until it is interrupted. Only an empty folder can be
+    // removed.
     let interrupt =
         "(exec 3>../answers; test -d greeter && kill -INT $$; while kill -0 $$; do sleep 1; done)";
     let add = "exec thermidor add greeter --name eighth --answers ../answers";

@@ -23,6 +23,7 @@ pub const COMPOSE: &str = "services:
     volumes: [ ./notes.py:/notes.py:ro, data:/data ]
 volumes: { data: {} }
 ";
+
 pub const YAML: &str = "home: maison
 
 radiators:
@@ -31,7 +32,8 @@ radiators:
 apps:
   notes: { compose: ./apps/notes, size: 64m }
 ";
-const PATIENCE: Duration = Duration::from_secs(300);
+
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The app's files are on salon, and nothing is applied yet.
 pub fn new_home(test: &str, radiators: &[&str], disk_mib: Option<u64>) -> Result<Home> {
@@ -54,14 +56,16 @@ pub fn terminal(machine: &Radiator, line: &str, answers: &str) -> Result<String>
         machine.dir().display(),
         program.with_file_name("").display()
     );
+
     let pty = "import pty, sys; sys.exit(pty.spawn(sys.argv[1:]) != 0)";
     let mut command = machine.command("timeout")?;
     command.args(["300", "python3", "-c", pty, "sh", "-ec", &script]).stdin(File::open(typed)?);
     let ended = command.env("VISUAL", format!("cp {}/edited.yaml", machine.dir().display())).output()?;
-    let said = String::from_utf8_lossy(&ended.stdout).replace('\r', "");
-    println!("  {}# {line}\n{said}", machine.name());
-    ensure!(ended.status.success(), "`{line}` has failed: {said}");
-    Ok(said)
+
+    let printed = String::from_utf8_lossy(&ended.stdout).replace('\r', "");
+    println!("  {}# {line}\n{printed}", machine.name());
+    ensure!(ended.status.success(), "`{line}` has failed: {printed}");
+    Ok(printed)
 }
 
 /// Changes the home's home.yaml with this command.
@@ -76,12 +80,12 @@ pub fn edit(home: &Home, old: &str, new: &str) -> Result<String> {
     edit_with(home.lab.radiator("salon")?, "thermidor edit --no-wait", old, new)
 }
 
-pub fn verdict(home: &Home, what: &str, is_so: impl Fn(&Verdict) -> bool) -> Result<Verdict> {
+pub fn verdict(home: &Home, what: &str, condition: impl Fn(&Verdict) -> bool) -> Result<Verdict> {
     let began = Instant::now();
     loop {
         match client::call(&home.lab.radiator("salon")?.paths()?, request::Status).map(|it| it.verdict) {
-            Ok(Some(verdict)) if is_so(&verdict) => return Ok(verdict),
-            last => ensure!(began.elapsed() < PATIENCE, "waiting for {what}: {}", serde_json::json!(last)),
+            Ok(Some(verdict)) if condition(&verdict) => return Ok(verdict),
+            last => ensure!(began.elapsed() < TIMEOUT, "waiting for {what}: {}", serde_json::json!(last)),
         }
         std::thread::sleep(Duration::from_millis(500));
     }
@@ -112,17 +116,18 @@ pub fn shown(home: &Home, code: ProblemCode) -> Result<Advice<'_>> {
     shown_with(home, code, "")
 }
 
-/// The same until its remedy has these words.
-pub fn shown_with<'h>(home: &'h Home, code: ProblemCode, words: &str) -> Result<Advice<'h>> {
+/// Like `shown`, but also waits until the remedy contains `text`.
+pub fn shown_with<'h>(home: &'h Home, code: ProblemCode, text: &str) -> Result<Advice<'h>> {
     let only = |verdict: &Verdict| {
         let mut all = Vec::from_iter(verdict.causes().into_iter().chain(&verdict.to_do));
         all.retain(|it| it.code == code || it.needs_a_person());
         all.pop()
             .filter(|it| {
-                it.code == code && all.is_empty() && it.hint.as_ref().is_some_and(|it| it.contains(words))
+                it.code == code && all.is_empty() && it.hint.as_ref().is_some_and(|it| it.contains(text))
             })
             .cloned()
     };
+
     let problem =
         only(&verdict(home, &format!("only {code}"), |it| only(it).is_some())?).context("it was there")?;
     println!(
@@ -134,17 +139,17 @@ pub fn shown_with<'h>(home: &'h Home, code: ProblemCode, words: &str) -> Result<
 }
 
 impl Advice<'_> {
-    /// For what is done by hand.
-    pub fn says(&self, words: &str) -> Result<()> {
+    /// Checks that the remedy contains `text`, for a step that is done by hand.
+    pub fn says(&self, text: &str) -> Result<()> {
         ensure!(
-            self.problem.hint.as_ref().is_some_and(|it| it.contains(words)),
-            "no `{words}` in {:?}",
+            self.problem.hint.as_ref().is_some_and(|it| it.contains(text)),
+            "no `{text}` in {:?}",
             self.problem
         );
         Ok(())
     }
 
-    /// The code in the remedy that begins so.
+    /// Returns the code in the remedy that begins with `start`.
     pub fn code(&self, start: &str) -> Result<&str> {
         let mut all = self.problem.hint.iter().flat_map(|it| it.split('`').skip(1).step_by(2));
         all.find(|it| it.starts_with(start)).with_context(|| format!("no `{start}` in {:?}", self.problem))
@@ -183,6 +188,7 @@ impl Advice<'_> {
     }
 
     pub fn is_cured(&self) -> Result<()> {
-        self.has_ended().and_then(|()| is_well(self.home))
+        self.has_ended()?;
+        is_well(self.home)
     }
 }

@@ -14,18 +14,21 @@ fn the_remedies_for_a_machine_work() -> Result<()> {
     let bureau = home.lab.radiator("bureau")?;
     let cave = home.lab.radiator("cave")?;
     let floating = home.lab.floating();
+
     let head = "address: 192.0.2.50/24\nradiators:\n  bureau: { heats: room, power: 30 }\n  cave: { heats: room, power: 30 }";
     home.apply(&YAML.replace("radiators:", head))?;
     let advice = shown(home, FloatingAddressMissing)?;
     advice.edit("address:", "192.0.2.50", &floating.to_string())?;
     advice.is_cured()?;
     greets(home, floating, 8080, "hello")?;
+
     let runs_there_again = |advice: &Advice<'_>, name| {
         advice.is_cured()?;
         move_app(home, "notes", name)?;
         is_well(home)
     };
 
+    // A unit that the radiator needs is down.
     move_app(home, "notes", "salon")?;
     for (radiator, unit, code) in
         [(bureau, ENGINE, Engine), (cave, "guard", Guard), (bureau, "ingress", Ingress)]
@@ -36,6 +39,7 @@ fn the_remedies_for_a_machine_work() -> Result<()> {
         runs_there_again(&advice, radiator.name())?;
     }
 
+    // A firewall drops the app's port.
     shell(
         cave,
         "nft 'add table inet filter; add chain inet filter input { type filter hook input priority 0; }; \
@@ -45,6 +49,7 @@ fn the_remedies_for_a_machine_work() -> Result<()> {
     advice.run_there()?;
     advice.is_cured()?;
 
+    // Containers have no way out.
     let _outside = home.lab.as_client(|| std::net::TcpListener::bind("0.0.0.0:9000"))??;
     let call = format!(
         "python3 -c 'import socket; socket.create_connection((\"{}\", 9000), 3)'",
@@ -63,6 +68,7 @@ fn the_remedies_for_a_machine_work() -> Result<()> {
     cave.free_disk()?;
     runs_there_again(&advice, "cave")?;
 
+    // The majority is lost.
     wait_until_whole(home, "notes")?;
     [bureau, cave].iter().try_for_each(|it| it.power_off())?;
     let advice = shown_with(home, NoQuorum, "switch on what is off")?;
@@ -75,6 +81,7 @@ fn the_remedies_for_a_machine_work() -> Result<()> {
     advice.run("thermidor off", "y\n")?;
     advice.is_cured()?;
 
+    // Two radiators are switched off, and one returns.
     terminal(home.lab.radiator("salon")?, "thermidor off bureau --power-off", "y\n")?;
     bureau.power_off()?;
     greets(home, floating, 8080, "hello")?;

@@ -27,18 +27,20 @@ fn each_to_do_ends_when_its_advice_is_followed() -> Result<()> {
     advice.edit("address:", "radiators:", &format!("address: {}/24\nradiators:", home.lab.floating()))?;
     advice.is_cured()?;
     move_app(&home, "notes", "bureau")?;
+
     home.lab.add_witness("pi")?;
     invite(&home, "pi")?;
     verdict(&home, "nothing to be left", |it| it.to_do.is_empty() && it.text.contains("survives the loss"))?;
+
     home.lab.radiator("bureau")?.power_off()?;
     greets(&home, home.lab.floating(), 8080, "hello")
 }
 
 fn invite(home: &Home, name: &str) -> Result<()> {
-    let said = shown(home, NoFailover)?.run("thermidor invite", "")?;
+    let printed = shown(home, NoFailover)?.run("thermidor invite", "")?;
     let machine = home.lab.radiator(name)?;
-    let token = said.lines().find(|line| line.starts_with("thermidor-1")).context("no token")?;
-    let join = said
+    let token = printed.lines().find(|line| line.starts_with("thermidor-1")).context("no token")?;
+    let join = printed
         .lines()
         .find_map(|line| line.split_once("run: "))
         .context("no command")?
@@ -51,15 +53,16 @@ fn invite(home: &Home, name: &str) -> Result<()> {
 
 fn notifications_and_heat(home: &Home) -> Result<()> {
     let (address, requests) = server(home);
-    let hears = |words: &str| {
-        eventually(words, || {
+    let wait_for_notification = |text: &str| {
+        eventually(text, || {
             let all = requests.lock();
             all.iter()
-                .find(|(to, _)| to.contains(words))
+                .find(|(to, _)| to.contains(text))
                 .map(|(to, _)| to.clone())
                 .with_context(|| format!("{all:?}"))
         })
     };
+
     let right = format!("'http://{address}/topic'");
     let wrong = format!("'http://{}:1/topic'", address.ip());
     let advice = shown(home, NobodyToNotify)?;
@@ -84,7 +87,7 @@ fn notifications_and_heat(home: &Home) -> Result<()> {
 
     fs::remove_file(&sensor)?;
     let advice = shown(home, Heat)?;
-    let sent = hears("title=%5Bmaison%5D+salon+may+not+be+heated+properly&priority=3")?;
+    let sent = wait_for_notification("title=%5Bmaison%5D+salon+may+not+be+heated+properly&priority=3")?;
     ensure!(sent.contains("&click=https%3A%2F%2Fmaison.local%3A"), "{sent}");
     advice.says("check the sensor's battery")?;
     fs::write(&sensor, "21.5")?;
@@ -98,7 +101,7 @@ fn notifications_and_heat(home: &Home) -> Result<()> {
     advice.edit("notify:", &wrong, &right.replace("topic", "corrected"))?;
     advice.run("thermidor notify test", "")?;
     advice.is_cured()?;
-    hears("/corrected").map(drop)
+    wait_for_notification("/corrected").map(drop)
 }
 
 fn backups(home: &Home) -> Result<()> {
@@ -106,10 +109,12 @@ fn backups(home: &Home) -> Result<()> {
     let disk = UsbDisk::formatted(home, "usb", "ext4")?;
     disk.plug(salon, USB)?;
     let advice = shown(home, NoBackup)?;
-    // Into a pipe it prints no kit, which leaves that to do.
-    let said = terminal(salon, &format!("{} | cat", advice.code("thermidor add")?), &format!("{USB}\ny\n"))?;
-    ensure!(said.contains("notes at disk: done"));
+    // Into a pipe the command prints no kit, so the kit remains to do.
+    let printed =
+        terminal(salon, &format!("{} | cat", advice.code("thermidor add")?), &format!("{USB}\ny\n"))?;
+    ensure!(printed.contains("notes at disk: done"));
     advice.is_cured()?;
+
     let advice = shown(home, NoKit)?;
     advice.run("thermidor kit", "")?;
     advice.is_cured()?;

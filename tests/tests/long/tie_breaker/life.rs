@@ -1,5 +1,5 @@
-//! What else happens to a home with a tie-breaker: unfit places, faults of the network and the place, planned absences,
-//! and a third member.
+//! What else happens to a home with a tie-breaker: unfit places, faults of the network and the place, planned
+//! absences, and a third member.
 
 use super::MOUNTED;
 use super::mail::{MAIL, form, sender, under_load, wait_for_more_mail, yaml};
@@ -30,7 +30,7 @@ fn naming_script(home: &Home) -> Result<String> {
     Ok(format!("echo '{} {HOST}' >>/run/hosts", home.lab.radiator("nas")?.address()))
 }
 
-/// Tells one run of mail's container from another.
+/// Returns the process id and start time of mail's container, which distinguish one run from another.
 pub fn mail_process(home: &Home, radiator: &str) -> Result<String> {
     let inspect = ["inspect", "--format", "{{.State.Pid}} {{.State.StartedAt}}", "thermidor.maison.mail"];
     Ok(home.lab.radiator(radiator)?.run("docker", &inspect)?)
@@ -41,6 +41,7 @@ fn unfit_places_are_refused(home: &Home) -> Result<()> {
         UsbDisk::formatted(home, &format!("usb-{name}"), "ext4")?.plug(home.lab.radiator(name)?, MOUNTED)?;
         shell(home.lab.radiator(name)?, &format!("mkdir {MOUNTED}/thermidor"))?;
     }
+
     let on_bureau = start_rest_server(home.lab.radiator("bureau")?)?;
     let nas = home.lab.radiator("nas")?.address();
     home.set_secret("backup/login", LOGIN_PASSWORD)?;
@@ -73,7 +74,7 @@ fn the_switch_reboots(home: &mut Home, pair: Pair) -> Result<()> {
     Ok(())
 }
 
-/// Both reach the place, and both claim.
+/// Both radiators reach the place, and both claim the round.
 fn the_two_lose_each_other(home: &mut Home, pair: Pair) -> Result<()> {
     home.lab.cut(pair.active, pair.idle)?;
     let (winner, loser) = eventually("one of them to win", || {
@@ -162,6 +163,7 @@ fn a_third_member_comes_and_goes(home: &mut Home, _: Pair) -> Result<()> {
     home.lab.add("ballon")?.engine_ready()?;
     home.join("ballon", &[])?;
     home.start_units("ballon", true)?;
+
     let declared = home.run_here(&["home-yaml"])?;
     home.apply(&declared.replacen("radiators:\n", "radiators:\n  ballon: { heats: room, power: 250 }\n", 1))?;
     let are_three = |status: &Status| status.voters() == 3 && !status.is_armed() && status.in_sync("ballon");
@@ -184,6 +186,7 @@ fn a_tie_breaker_arms_and_disarms_as_the_home_changes() -> Result<()> {
     for name in MAISON {
         home.lab.radiator(name)?.run_at_each_boot(format!("{own_hosts}\n{}", naming_script(&home)?))?;
     }
+
     let nas = home.lab.radiator("nas")?;
     add_place(&home, &start_rest_server(nas)?.replace(&nas.address().to_string(), HOST))?;
     expect(add_tie_breaker(&home, PLACE)?, true, PLACE)?;

@@ -39,9 +39,9 @@ pub fn sender(home: &Home) -> GreetedClient<'_> {
 
 /// The inbox's UIDVALIDITY or UIDNEXT.
 fn number_of_inbox(home: &Home, name: &str) -> Result<u64> {
-    let answer = imap(home, &["EXAMINE INBOX"])?;
-    let (_, rest) = answer.split_once(&format!("[{name} ")).with_context(|| answer.clone())?;
-    let (number, _) = rest.split_once(']').with_context(|| answer.clone())?;
+    let response = imap(home, &["EXAMINE INBOX"])?;
+    let (_, rest) = response.split_once(&format!("[{name} ")).with_context(|| response.clone())?;
+    let (number, _) = rest.split_once(']').with_context(|| response.clone())?;
     Ok(number.parse()?)
 }
 

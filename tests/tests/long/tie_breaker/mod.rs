@@ -1,4 +1,5 @@
-//! Two radiators with a tie-breaker at each kind of place lose their power and their cable in turn, while mail arrives.
+//! Two radiators with a tie-breaker at each kind of place lose their power and their cable in turn, while mail
+//! arrives.
 
 mod life;
 mod mail;
@@ -13,7 +14,7 @@ use thermidor_tests::homes::recovery::pair_homes;
 use thermidor_tests::homes::tie_breaker::{PLACE, add_place, add_tie_breaker, wait_until_alone};
 use thermidor_tests::setting;
 
-/// `THERMIDOR_TIE_CUTS` overrides it.
+/// The number of cuts, unless the variable `THERMIDOR_TIE_CUTS` is set.
 const CUTS_DEFAULT: usize = 4;
 const MOUNTED: &str = "/run/disk";
 

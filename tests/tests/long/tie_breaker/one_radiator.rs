@@ -13,8 +13,8 @@ use thermidor_tests::homes::tie_breaker::{
 };
 
 const DISK_MIB: u64 = 1024;
-/// A radiator that can't stop its services keeps them for about a minute, s.
-const HUNG_DISK_S: u64 = 180;
+/// A radiator that can't stop its services keeps them for about a minute.
+const HUNG_DISK_TIMEOUT_S: u64 = 180;
 const REST_SERVER_PORT: u16 = 8000;
 
 fn the_daemon_restarts(home: &mut Home, pair: Pair) -> Result<()> {
@@ -54,7 +54,7 @@ fn rescue_wins_the_round(home: &mut Home, pair: Pair) -> Result<()> {
     wait_until_alone(home, MAIL, pair.idle)
 }
 
-/// The leader, and then the follower.
+/// Returns the leader and the follower.
 fn roles(home: &Home, pair: Pair) -> Result<(&'static str, &'static str)> {
     let status = home.wait(60, "a leader", |status| status.leader.is_some())?;
     let active_leads = status.leader.as_deref() == Some(pair.active);
@@ -64,8 +64,9 @@ fn roles(home: &Home, pair: Pair) -> Result<(&'static str, &'static str)> {
 fn a_disk_hangs(home: &mut Home, hung: &str, survivor: &str) -> Result<()> {
     shell(home.lab.radiator(hung)?, "fsfreeze --freeze $THERMIDOR_DATA")?;
     home.switch_to(survivor);
-    let alone =
-        home.wait(HUNG_DISK_S, "the survivor to serve alone", |status| serves_alone(status, MAIL, survivor));
+    let alone = home.wait(HUNG_DISK_TIMEOUT_S, "the survivor to serve alone", |status| {
+        serves_alone(status, MAIL, survivor)
+    });
     let served = alone.and_then(|_| wait_for_more_mail(home));
     shell(home.lab.radiator(hung)?, "fsfreeze --unfreeze $THERMIDOR_DATA")?;
     served

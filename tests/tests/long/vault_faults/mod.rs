@@ -12,7 +12,7 @@ use thermidor_lab::Radiator;
 use thermidor_tests::homes::friends::{DEFAULT_TERMS, FriendHomes, NOTES, check_packs, files, fill_script};
 
 /// A backup of the notes to all friends.
-const RUN: [&str; 3] = ["backup", "run", NOTES];
+const BACKUP_RUN: [&str; 3] = ["backup", "run", NOTES];
 
 #[test]
 fn a_friend_without_room_or_with_an_old_state_is_named_and_the_other_is_used() {
@@ -31,20 +31,22 @@ fn a_friend_without_room_or_with_an_old_state_is_named_and_the_other_is_used() {
 
 /// A backup to both friends succeeds at alpes and is refused by plaine. The message contains these words, and asks a
 /// person to act.
-fn refused_by_plaine(homes: &FriendHomes, words: &[&str]) -> Result<()> {
+fn refused_by_plaine(homes: &FriendHomes, phrases: &[&str]) -> Result<()> {
     let before = homes.backup_line("plaine")?;
-    let text = homes.run_failing(&RUN)?;
+    let text = homes.run_failing(&BACKUP_RUN)?;
     ensure!(text.contains("notes at alpes: done") && text.contains("failed: notes at plaine"), "{text}");
-    for word in words {
-        ensure!(text.contains(word), "no `{word}` in {text}");
+    for phrase in phrases {
+        ensure!(text.contains(phrase), "no `{phrase}` in {text}");
     }
+
     let line = homes.backup_line("plaine")?;
     ensure!(line.state == BackupState::Failing && line.person && line.made_ms == before.made_ms, "{line:?}");
     let alpes = homes.backup_line("alpes")?;
     ensure!(alpes.state == BackupState::Proved && alpes.made_ms > before.made_ms, "{alpes:?}");
+
     // There is a warning although alpes has a current backup.
     let warnings = homes.warnings()?;
-    ensure!(blames_plaine(&warnings) && warnings.contains(words[0]), "{warnings}");
+    ensure!(blames_plaine(&warnings) && warnings.contains(phrases[0]), "{warnings}");
     Ok(())
 }
 
@@ -80,11 +82,13 @@ fn disk_full_there(homes: &FriendHomes) -> Result<()> {
     homes.write("full", 2)?;
     refused_by_plaine(homes, &["its disk is full", "make room"])?;
     check_packs(homes, "plaine")?;
+
     // Existing backups can still be restored.
     let dir = homes.home.lab.radiator(homes.home.current_radiator())?.dir().join("from-plaine");
     homes.run_ok(&["restore", NOTES, "--from", "plaine", "--to", &dir.to_string_lossy()])?;
-    let there = std::fs::read(dir.join(NOTES).join("1")).context("a file from the full vault")?;
-    ensure!(there.len() == 1 << 20, "{} bytes", there.len());
+    let contents = std::fs::read(dir.join(NOTES).join("1")).context("a file from the full vault")?;
+    ensure!(contents.len() == 1 << 20, "{} bytes", contents.len());
+
     ferme.run("sh", &["-c", &format!("rm -f '{vault}'/filler.*; sync -f '{vault}'")])?;
     taken_by_plaine(homes)
 }
@@ -105,18 +109,24 @@ fn frozen(homes: &FriendHomes) -> Result<()> {
         Ok(serde_json::from_slice(&ferme.thermidor(&["status", "-o", "json"], 60)?.stdout)?)
     };
     let events = || -> Result<String> { Ok(String::from_utf8(ferme.thermidor(&["events"], 60)?.stdout)?) };
+
     homes.wait_for("the vault to be well", || {
         Ok((vault_line(&status()?)["probe"]["healthy"] == true).then_some(()))
     })?;
+
     signal(ferme, Signal::STOP)?;
-    let told = homes.wait_for("a warning about the silent vault", || {
+    let warning_text = homes.wait_for("a warning about the silent vault", || {
         let warnings = status()?["warnings"].to_string();
         let is_recorded = events()?.contains("vault is unhealthy on ferme");
         Ok((is_recorded && warnings.contains("vault runs on ferme but is unhealthy")).then_some(warnings))
     });
     signal(ferme, Signal::CONT)?;
-    let told = told?;
-    ensure!(told.contains("no friend can connect") && told.contains("has not answered"), "{told}");
+    let warning_text = warning_text?;
+    ensure!(
+        warning_text.contains("no friend can connect") && warning_text.contains("has not answered"),
+        "{warning_text}"
+    );
+
     homes.wait_for("the vault to work again", || {
         let status = status()?;
         let is_calm = !status["warnings"].to_string().contains("but is unhealthy");
@@ -143,8 +153,9 @@ fn an_old_state(homes: &FriendHomes) -> Result<()> {
     let old = ferme.dir().join("old");
     copy(homes, &kept, &old)?;
     homes.write("newest", 2)?;
-    homes.run_ok(&RUN)?;
+    homes.run_ok(&BACKUP_RUN)?;
     let newest = homes.checksums()?;
+
     ferme.run("rm", &["-rf", &kept.display().to_string()])?;
     copy(homes, &old, &kept)?;
     // The vault's process restarts too, so it does not remember the newer state.
@@ -155,6 +166,7 @@ fn an_old_state(homes: &FriendHomes) -> Result<()> {
     let checked = homes.run_failing(&["backup", "check", NOTES, "--from", "plaine"])?;
     ensure!(checked.contains("it was rolled back"), "{checked}");
     homes.run_ok(&["backup", "check", NOTES, "--from", "alpes"])?;
+
     // A restore uses the newest backup of any friend, which is now alpes'.
     homes.in_notes("rm /data/newest; echo changed > /data/1; sync -f /data")?;
     homes.run_ok(&["restore", NOTES, "--yes"])?;
@@ -178,40 +190,45 @@ fn copy(homes: &FriendHomes, from: &Path, to: &Path) -> Result<()> {
 
 /// Too little space is free for the restore: it is refused before it transfers anything.
 fn no_room_here(homes: &FriendHomes) -> Result<()> {
-    homes.run_ok(&RUN)?;
+    homes.run_ok(&BACKUP_RUN)?;
     let now = homes.checksums()?;
     homes.in_notes(
         "free=$(df -B1 --output=avail /data | tail -1); fallocate -l $((free - 8388608)) /data/filler; sync -f /data",
     )?;
+
     let text = homes.run_failing(&["restore", NOTES, "--yes", "--from", "alpes"])?;
     ensure!(text.contains("has no room for both") && text.contains("Raise its `size`"), "{text}");
     ensure!(text.contains("--cancel` stops it"), "{text}");
     let staging = homes.volume()?.join(".thermidor-restore");
     ensure!(files(&staging)?.is_empty(), "something was brought");
+
     homes.run_ok(&["restore", NOTES, "--yes", "--cancel"])?;
     homes.wait_for("nothing to be left beside the data", || Ok((!staging.exists()).then_some(())))?;
     homes.in_notes("rm /data/filler; sync -f /data")?;
     homes.wait_for_checksums(&now)
 }
 
-/// There was enough space, but the service uses it during the restore. The service gets the space back at once, and the
-/// restore continues when there is enough again.
+/// There was enough space, but the service uses it during the restore. The service gets the space back at once, and
+/// the restore continues when there is enough again.
 fn full_meanwhile(homes: &FriendHomes) -> Result<()> {
     homes.set_terms("alpes", "lend: 64m, down: 1m")?;
     let backed_up = homes.checksums()?;
     homes.in_notes("echo changed > /data/1; sync -f /data")?;
     let now = homes.checksums()?;
     let staging = homes.volume()?.join(".thermidor-restore");
+
     homes.run_ok(&["restore", NOTES, "--yes", "--from", "alpes", "--no-wait"])?;
     homes.wait_for("files to be brought", || Ok((!files(&staging)?.is_empty()).then_some(())))?;
     homes.in_notes(&fill_script("/data"))?;
     let restore = homes.wait_for("a warning about the full volume", || {
-        Ok(Some(homes.restore()?).filter(|r| r["trouble"].as_str().is_some_and(|words| !words.is_empty())))
+        Ok(Some(homes.restore()?)
+            .filter(|r| r["trouble"].as_str().is_some_and(|problem| !problem.is_empty())))
     })?;
-    let words = restore["trouble"].as_str().unwrap_or_default();
-    ensure!(words.contains("notes became full") && words.contains("`size`"), "{words}");
+    let problem = restore["trouble"].as_str().unwrap_or_default();
+    ensure!(problem.contains("notes became full") && problem.contains("`size`"), "{problem}");
     ensure!(files(&staging)?.is_empty(), "what was brought takes the service's room");
     ensure!(homes.checksums()? == now, "the service's data were touched");
+
     homes.in_notes("rm /data/filler.*; sync -f /data")?;
     homes.wait_for("the restore to finish automatically", || {
         Ok((homes.restore()?["waits_for_a_person"] == true).then_some(()))
