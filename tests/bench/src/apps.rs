@@ -32,13 +32,14 @@ pub const GROUP: Group = Group {
 
 const COMPOSE: &str = "docker compose down && up";
 const ROUNDS: usize = 5;
-const REQUEST_PAUSE: Duration = Duration::from_millis(50);
+const REQUEST_INTERVAL: Duration = Duration::from_millis(50);
+
 /// The machine with Docker Compose. The lab's engines publish no ports, so the client gets a route to the container.
 const PLAIN: &str = "plain";
 const PLAIN_SUBNET: &str = "10.78.0.0/24";
 const PLAIN_WEB: &str = "10.78.0.200";
 
-/// From one answer to the next.
+/// The time from one response to the next.
 struct Silence {
     began: Instant,
     ended: Instant,
@@ -50,9 +51,10 @@ impl Silence {
     }
 }
 
-fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     let rounds = setting("THERMIDOR_BENCH_RUNS", ROUNDS)?;
     ensure!(rounds > 0, "THERMIDOR_BENCH_RUNS must be 1 or more");
+
     let mut home = form_with_examples("bench-apps", &RADIATORS)?;
     declare_apps(&home, &["guestbook: { compose: ./apps/guestbook, size: 512m }"])?;
     wait_for_entries(&home, GUESTBOOK_PORT, &[])?;
@@ -65,12 +67,12 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     let mut restarts = vec![];
     let mut overheads = vec![];
     for round in 1..=rounds {
-        settled(&home)?;
+        wait_until_settled(&home)?;
         let (restart, own_start) = restart_plain(&home)?;
         let moved = planned_move(&home)?;
         let failover = power_cut(&mut home)?;
         wait_for_entries(&home, GUESTBOOK_PORT, &["kept"])?;
-        ground.log(format!(
+        environment.log(format!(
             "round {round} of {rounds}: power cut {failover:.2} s, move {moved:.2} s; Compose {restart:.2} s, of \
              which `up` {own_start:.2} s"
         ));
@@ -79,6 +81,7 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
         restarts.push(restart);
         overheads.push(moved - own_start);
     }
+
     let median = |name, samples: Vec<f64>| Figure::new(name, "s", quantile(&samples, 0.5), samples);
     let compared = |figure: Figure| figure.with_baseline(COMPOSE, quantile(&restarts, 0.5), restarts.clone());
     Ok(vec![
@@ -99,12 +102,13 @@ fn start_plain(home: &Home) -> Result<()> {
          networks: {{ default: {{ ipam: {{ config: [ {{ subnet: {PLAIN_SUBNET} }} ] }} }} }}\n"
     );
     write_project_file(home, "guestbook/plain.yaml", &addresses)?;
+
     let machine = home.lab.radiator(PLAIN)?.address().to_string();
     output(home.lab.client("ip").args(["route", "add", PLAIN_SUBNET, "via", &machine]))?;
     plain_compose(home, &["up", "--detach"])
 }
 
-/// The time without an answer, and the part of it from `up` on, s.
+/// Returns the seconds without a response, and how many of them passed after `up` began.
 fn restart_plain(home: &Home) -> Result<(f64, f64)> {
     let mut up_began = Instant::now();
     let silence = longest_silence(&home.lab, SocketAddr::new(PLAIN_WEB.parse()?, 80), || {
@@ -116,15 +120,16 @@ fn restart_plain(home: &Home) -> Result<(f64, f64)> {
 }
 
 fn planned_move(home: &Home) -> Result<f64> {
-    let to = another(settled(home)?)?;
+    let to = other_radiator(wait_until_settled(home)?)?;
     Ok(longest_silence(&home.lab, floating(home), || move_app(home, GUESTBOOK, to))?.seconds())
 }
 
 fn power_cut(home: &mut Home) -> Result<f64> {
-    let seat = another(settled(home)?)?;
+    let seat = other_radiator(wait_until_settled(home)?)?;
     home.switch_to(seat);
     let active = radiator_of(home, GUESTBOOK)?;
-    // At any moment of its lease.
+
+    // The power may fail at any moment of the lease.
     std::thread::sleep(Duration::from_millis(rand::rng().random_range(0..Timing::default().lease_ms)));
     let silence = longest_silence(&home.lab, floating(home), || Ok(active.power_off()?))?;
     active.power_on()?;
@@ -136,12 +141,12 @@ fn floating(home: &Home) -> SocketAddr {
     SocketAddr::from((home.lab.floating(), GUESTBOOK_PORT))
 }
 
-fn another(active: &Radiator) -> Result<&'static str> {
+fn other_radiator(active: &Radiator) -> Result<&'static str> {
     RADIATORS.into_iter().find(|name| *name != active.name()).context("there is one radiator")
 }
 
 /// The app's radiator, once all are in sync and the app no longer counts as starting, which would delay a failover.
-fn settled(home: &Home) -> Result<&Radiator> {
+fn wait_until_settled(home: &Home) -> Result<&Radiator> {
     wait_until_whole(home, GUESTBOOK)?;
     std::thread::sleep(Duration::from_millis(START_GRACE_MS));
     let active = radiator_of(home, GUESTBOOK)?;
@@ -151,33 +156,36 @@ fn settled(home: &Home) -> Result<&Radiator> {
 
 /// Asks for the guestbook's page from before an event until it answers a request that began after it.
 fn longest_silence(lab: &Lab, to: SocketAddr, event: impl FnOnce() -> Result<()>) -> Result<Silence> {
-    // When each answered request began and ended.
-    let answers = Mutex::new(Vec::<(Instant, Instant)>::new());
+    // Each entry has the start and the end of a successful request.
+    let responses = Mutex::new(Vec::<(Instant, Instant)>::new());
     let is_over = AtomicBool::new(false);
-    let ask = || {
+    let request_pages = || {
         while !is_over.load(Ordering::Relaxed) {
             let began = Instant::now();
             if request_page(to, "/", None).is_ok_and(|page| page.starts_with("signed: ")) {
-                answers.lock().push((began, Instant::now()));
+                responses.lock().push((began, Instant::now()));
             }
-            std::thread::sleep(REQUEST_PAUSE);
+            std::thread::sleep(REQUEST_INTERVAL);
         }
     };
-    let wait_for_answer = || {
+
+    let wait_for_response = || {
         let now = Instant::now();
         eventually("the guestbook", || {
-            ensure!(answers.lock().last().is_some_and(|(began, _)| *began > now), "{to} does not answer");
+            ensure!(responses.lock().last().is_some_and(|(began, _)| *began > now), "{to} does not answer");
             Ok(())
         })
     };
+
     std::thread::scope(|scope| {
-        let client = scope.spawn(|| lab.as_client(ask));
-        let outcome = wait_for_answer().and_then(|()| event()).and_then(|()| wait_for_answer());
+        let client = scope.spawn(|| lab.as_client(request_pages));
+        let outcome = wait_for_response().and_then(|()| event()).and_then(|()| wait_for_response());
         is_over.store(true, Ordering::Relaxed);
         client.join().map_err(|_| anyhow!("the client panicked"))??;
         outcome
     })?;
-    let answers = answers.into_inner();
-    let silences = answers.windows(2).map(|pair| Silence { began: pair[0].1, ended: pair[1].1 });
+
+    let responses = responses.into_inner();
+    let silences = responses.windows(2).map(|pair| Silence { began: pair[0].1, ended: pair[1].1 });
     silences.max_by_key(|silence| silence.ended - silence.began).context("there was one answer")
 }

@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 /// A comparison value, measured the same way in the same run.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Baseline {
-    /// Its name, e.g. `etcd 3.4`.
+    /// The baseline's name, such as `etcd 3.4`.
     pub name: String,
-    /// Its value, in the figure's unit.
+    /// The baseline's value, in the figure's unit.
     pub value: f64,
     pub samples: Vec<f64>,
 }
@@ -53,7 +53,7 @@ impl std::fmt::Display for Bound {
 pub struct Figure {
     pub name: &'static str,
     pub value: f64,
-    /// The value's unit, `s`.
+    /// The value's unit, such as `s`.
     pub unit: &'static str,
     /// The comparison value, if there is one.
     pub anchor: Option<Baseline>,
@@ -108,7 +108,7 @@ impl Figure {
         self.plain.as_ref().filter(|plain| plain.value > 0.0).map(|plain| self.value / plain.value)
     }
 
-    /// Of the ratios to the comparison value. Equally many samples on both sides count as rounds that pair up.
+    /// The spread of the ratios to the baseline. Equally many samples on both sides count as rounds that pair up.
     pub fn ratio_spread(&self) -> Option<Spread> {
         Spread::of_ratios(&self.samples, &self.anchor.as_ref()?.samples)
     }
@@ -132,7 +132,7 @@ pub fn quantile(samples: &[f64], share: f64) -> f64 {
 
 /// A figure in `figures.json`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-struct Kept {
+struct StoredFigure {
     value: f64,
     unit: String,
     anchor: Option<String>,
@@ -183,9 +183,10 @@ impl Figures {
 
     /// Removes these figures, so that a failed group leaves no values of an earlier run.
     pub fn remove(&self, names: &[&str]) -> Result<()> {
-        let mut kept = self.read()?;
-        kept.retain(|name, _| !names.contains(&name.as_str()));
-        self.write(&kept)?;
+        let mut stored = self.read()?;
+        stored.retain(|name, _| !names.contains(&name.as_str()));
+        self.write(&stored)?;
+
         for name in names {
             let path = self.samples_of(name);
             if path.exists() {
@@ -198,7 +199,7 @@ impl Figures {
     /// Stores figures, after their samples.
     pub fn store(&self, figures: &[Figure], commit: &str, time: &str) -> Result<()> {
         fs::create_dir_all(&self.samples).with_context(|| format!("make {}", self.samples.display()))?;
-        let mut kept = self.read()?;
+        let mut stored = self.read()?;
         for figure in figures {
             let path = self.samples_of(figure.name);
             let anchor = figure.anchor.as_ref();
@@ -210,7 +211,8 @@ impl Figures {
                 plain: plain.map(|plain| plain.samples.as_slice()),
             };
             replace(&path, &serde_json::to_vec(&samples)?)?;
-            let entry = Kept {
+
+            let entry = StoredFigure {
                 value: figure.value,
                 unit: figure.unit.to_owned(),
                 anchor: anchor.map(|anchor| anchor.name.clone()),
@@ -228,27 +230,27 @@ impl Figures {
                 time: time.to_owned(),
                 samples: path,
             };
-            kept.insert(figure.name.to_owned(), entry);
+            stored.insert(figure.name.to_owned(), entry);
         }
-        self.write(&kept)
+        self.write(&stored)
     }
 
     fn samples_of(&self, name: &str) -> PathBuf {
         self.samples.join(format!("{name}.json"))
     }
 
-    fn read(&self) -> Result<BTreeMap<String, Kept>> {
+    fn read(&self) -> Result<BTreeMap<String, StoredFigure>> {
         let bytes = match fs::read(&self.file) {
             Ok(bytes) => bytes,
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
             Err(e) => return Err(e).with_context(|| format!("read {}", self.file.display())),
         };
-        let why = || format!("{} is damaged: remove it", self.file.display());
-        serde_json::from_slice(&bytes).with_context(why)
+        let damaged = || format!("{} is damaged: remove it", self.file.display());
+        serde_json::from_slice(&bytes).with_context(damaged)
     }
 
-    fn write(&self, kept: &BTreeMap<String, Kept>) -> Result<()> {
-        let mut bytes = serde_json::to_vec_pretty(kept)?;
+    fn write(&self, stored: &BTreeMap<String, StoredFigure>) -> Result<()> {
+        let mut bytes = serde_json::to_vec_pretty(stored)?;
         bytes.push(b'\n');
         replace(&self.file, &bytes)
     }
@@ -256,9 +258,9 @@ impl Figures {
 
 /// Replaces a file at once, so that a reader sees either the old or the new contents.
 fn replace(path: &Path, bytes: &[u8]) -> Result<()> {
-    let beside = path.with_extension(format!("{}.new", std::process::id()));
-    fs::write(&beside, bytes).with_context(|| format!("write {}", beside.display()))?;
-    fs::rename(&beside, path).with_context(|| format!("write {}", path.display()))
+    let temporary = path.with_extension(format!("{}.new", std::process::id()));
+    fs::write(&temporary, bytes).with_context(|| format!("write {}", temporary.display()))?;
+    fs::rename(&temporary, path).with_context(|| format!("write {}", path.display()))
 }
 
 #[cfg(test)]
@@ -272,14 +274,16 @@ mod tests {
     #[test]
     fn a_figure_is_kept_as_promised_and_its_samples_beside_it() {
         let dir = tempfile::tempdir().unwrap();
-        let book = Figures::of(dir.path());
+        let figures = Figures::of(dir.path());
         let put = Figure::new("put_latency_p50", "ms", 1.2, vec![1.0, 1.2, 1.4]).with_baseline(
             "etcd 3.4",
             2.4,
             vec![2.4, 2.4],
         );
         let idle = Figure::new("idle_rss", "MiB", 18.5, vec![18.5]);
-        book.store(&[put, idle], "abc", "2026-01-01T00:00:00Z").unwrap();
+
+        figures.store(&[put, idle], "abc", "2026-01-01T00:00:00Z").unwrap();
+
         let kept = read(dir.path());
         let samples = dir.path().join("bench/put_latency_p50.json");
         let wanted = serde_json::json!({
@@ -290,6 +294,7 @@ mod tests {
         assert_eq!(kept["put_latency_p50"], wanted);
         assert_eq!(kept["idle_rss"]["anchor"], serde_json::Value::Null);
         assert_eq!(kept["idle_rss"]["ratio"], serde_json::Value::Null);
+
         let raw: serde_json::Value = serde_json::from_slice(&fs::read(samples).unwrap()).unwrap();
         assert_eq!(raw["ours"], serde_json::json!([1.0, 1.2, 1.4]));
         assert_eq!(raw["anchor"], serde_json::json!([2.4, 2.4]));
@@ -302,6 +307,7 @@ mod tests {
             .with_baseline("GlusterFS 10.3", 100.0, vec![100.0])
             .with_plain_folder(800.0, vec![800.0]);
         Figures::of(dir.path()).store(&[mail], "abc", "now").unwrap();
+
         let kept = &read(dir.path())["volume_mail"];
         assert_eq!((kept["ratio"].as_f64(), kept["ratio_plain"].as_f64()), (Some(4.0), Some(0.5)));
         assert_eq!(kept["plain_value"].as_f64(), Some(800.0));
@@ -312,10 +318,11 @@ mod tests {
     #[test]
     fn a_group_forgets_its_own_figures_and_no_others() {
         let dir = tempfile::tempdir().unwrap();
-        let book = Figures::of(dir.path());
+        let figures = Figures::of(dir.path());
         let figure = |name| Figure::new(name, "s", 1.0, vec![1.0]);
-        book.store(&[figure("one"), figure("other")], "abc", "now").unwrap();
-        book.remove(&["one", "never there"]).unwrap();
+        figures.store(&[figure("one"), figure("other")], "abc", "now").unwrap();
+        figures.remove(&["one", "never there"]).unwrap();
+
         let kept = read(dir.path());
         assert!(kept.get("one").is_none() && kept.get("other").is_some());
         assert!(!dir.path().join("bench/one.json").exists() && dir.path().join("bench/other.json").exists());

@@ -7,14 +7,14 @@ use thermidor_tests::setting;
 
 /// A group of figures.
 pub struct Group {
-    /// Its name, for `BENCH=`.
+    /// The group's name, for `BENCH=`.
     pub name: &'static str,
     /// A short description of what it measures.
     pub about: &'static str,
     pub figures: &'static [&'static str],
     /// An environment variable that may name some of the figures, with commas. Only those are measured then.
     pub chosen_by: Option<&'static str>,
-    /// If it returns too few figures, they are stored and the group fails.
+    /// Measures the figures. If it returns too few, they are stored and the group fails.
     pub run: fn(&BenchEnvironment) -> Result<Vec<Figure>>,
 }
 
@@ -31,14 +31,15 @@ impl Group {
     /// The figures in a list with commas; all if it is empty. `disk` names all figures that begin with `disk_`.
     pub(super) fn figures_named(&self, list: &str) -> Result<Vec<&'static str>> {
         let names: Vec<&str> = list.split(',').map(str::trim).filter(|name| !name.is_empty()).collect();
-        let means = |name: &str, figure: &str| {
+        let selects = |name: &str, figure: &str| {
             figure.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('_'))
         };
         for name in &names {
-            let is_known = self.figures.iter().any(|figure| means(name, figure));
+            let is_known = self.figures.iter().any(|figure| selects(name, figure));
             ensure!(is_known, "there is no figure `{name}`; there are: {}", self.figures.join(", "));
         }
-        let is_named = |figure: &&str| names.is_empty() || names.iter().any(|name| means(name, figure));
+
+        let is_named = |figure: &&str| names.is_empty() || names.iter().any(|name| selects(name, figure));
         Ok(self.figures.iter().copied().filter(is_named).collect())
     }
 }
@@ -53,7 +54,7 @@ pub struct BenchEnvironment {
 }
 
 impl BenchEnvironment {
-    /// The same with the earlier release's program, if `THERMIDOR_RELEASED` names it.
+    /// Returns this environment with the earlier release's program, if `THERMIDOR_RELEASED` names it.
     ///
     /// # Errors
     /// If that program does not exist.

@@ -33,13 +33,14 @@ const ACTIVE: &str = RADIATORS[0];
 const STANDBY: &str = RADIATORS[1];
 const FOLDER_APP: UploadApp = UploadApp { name: "local", port: 8004 };
 
-const TURN: Duration = Duration::from_secs(1);
+const TURN_DURATION: Duration = Duration::from_secs(1);
 /// After a turn with uploads, the timer writes the rest back within this time.
 const WRITE_BACK_TIME: Duration = Duration::from_millis(600);
+
 /// All uploads of a turn together have about so many bytes in different files, so that no volume fills up.
 const STORED_MAX_BYTES: usize = 90 << 20;
 const DOWNLOAD_BYTES: usize = 32 << 20;
-const UNSLOWED: Option<Bound> = Some(Bound::RatioAtLeast(0.95));
+const NO_SLOWDOWN_AIM: Option<Bound> = Some(Bound::RatioAtLeast(0.95));
 
 #[derive(Clone, Copy)]
 enum Request {
@@ -60,13 +61,19 @@ struct Workload {
 
 const SMALL_UPLOAD: Request = Request::Upload { bytes: 20_000 };
 const WORKLOADS: [Workload; 6] = [
-    Workload { name: "idle_get", request: Request::IdleGet, clients: 1, aim: UNSLOWED, flushes: None },
-    Workload { name: "idle_post", request: Request::IdlePost, clients: 1, aim: UNSLOWED, flushes: None },
+    Workload { name: "idle_get", request: Request::IdleGet, clients: 1, aim: NO_SLOWDOWN_AIM, flushes: None },
+    Workload {
+        name: "idle_post",
+        request: Request::IdlePost,
+        clients: 1,
+        aim: NO_SLOWDOWN_AIM,
+        flushes: None,
+    },
     Workload {
         name: "download_beside_log",
         request: Request::Download,
         clients: 1,
-        aim: UNSLOWED,
+        aim: NO_SLOWDOWN_AIM,
         flushes: None,
     },
     Workload {
@@ -106,13 +113,13 @@ struct TurnResults {
     flushes_each: Vec<f64>,
 }
 
-fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     let plain = PLAIN_APP.entry("uploads", "size: 512m");
     let unheld = UNHELD_APP.entry("uploads", "size: 512m, hold_replies: false");
     let folder = FOLDER_APP.entry("uploads", &format!("replication: none, place: {{ only: [ {ACTIVE} ] }}"));
 
-    let home = form_with_disks("bench-replies", &ground.thermidor)?;
-    let earlier = ground
+    let home = form_with_disks("bench-replies", &environment.thermidor)?;
+    let earlier = environment
         .released()?
         .map(|released| form_with_disks("bench-earlier", &released.thermidor))
         .transpose()?;
@@ -142,7 +149,7 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
 
     let mut figures = Vec::new();
     for workload in &WORKLOADS {
-        ground.log(workload.name);
+        environment.log(workload.name);
         figures.extend(workload.figures(sides, peer_name)?);
     }
     Ok(figures)
@@ -200,8 +207,8 @@ impl Workload {
             _ => Vec::new(),
         };
         let mut count = 0;
-        while count == 0 || began.elapsed() < TURN {
-            let (start, answer_min) = match self.request {
+        while count == 0 || began.elapsed() < TURN_DURATION {
+            let (start, response_bytes_min) = match self.request {
                 Request::Upload { bytes } => {
                     let number = count % (STORED_MAX_BYTES / bytes / self.clients);
                     (format!("PUT /files/{}-{client}-{number}", self.name), 0)
@@ -210,9 +217,10 @@ impl Workload {
                 Request::IdlePost => ("POST /".to_owned(), 0),
                 Request::Download => (format!("GET /logged/{DOWNLOAD_BYTES}"), DOWNLOAD_BYTES),
             };
+
             let head = format!("{start} HTTP/1.0\r\nContent-Length: {}\r\n\r\n", body.len());
             let received = exchange(to, head.as_bytes(), &body)?;
-            ensure!(received >= answer_min as u64, "{start} has broken off after {received} bytes");
+            ensure!(received >= response_bytes_min as u64, "{start} has broken off after {received} bytes");
             count += 1;
         }
         Ok(count)
@@ -227,10 +235,10 @@ impl Side<'_> {
 
 /// Sends a request on a new connection. Returns how many bytes follow the status 200.
 fn exchange(to: SocketAddr, head: &[u8], body: &[u8]) -> Result<u64> {
-    let patience = Duration::from_secs(APP_PATIENCE_S);
-    let mut stream = TcpStream::connect_timeout(&to, patience)?;
+    let timeout = Duration::from_secs(APP_PATIENCE_S);
+    let mut stream = TcpStream::connect_timeout(&to, timeout)?;
     stream.set_nodelay(true)?;
-    stream.set_read_timeout(Some(patience))?;
+    stream.set_read_timeout(Some(timeout))?;
     stream.write_all(head)?;
     stream.write_all(body)?;
 

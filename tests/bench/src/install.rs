@@ -44,6 +44,7 @@ fn sizes(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     output(script("../scripts/package").env("PROGRAM", &environment.thermidor).env("OUTPUT", folder.path()))?;
     let package = std::fs::read_dir(folder.path())?.next().context("no package was built")??.path();
     output(Command::new("dpkg-deb").arg("--extract").arg(&package).arg(folder.path()))?;
+
     let mib = |file: &Path| anyhow::Ok(file.metadata()?.len() as f64 / f64::from(1 << 20));
     Ok(vec![
         once("package_size", "MiB", mib(&package)?),
@@ -54,20 +55,22 @@ fn sizes(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
 fn on_machines(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     environment.log("starting three machines; without KVM this takes 20 to 45 minutes");
     let text = output(script("three-machines.sh").arg(&environment.thermidor))?;
-    let told = |name| largest_figure(&text, name);
-    let apt = told("install")?;
-    let init = told("init")?;
-    let join = told("join")?;
-    let add = told("add")?;
+
+    let reported = |name| largest_figure(&text, name);
+    let apt = reported("install")?;
+    let init = reported("init")?;
+    let join = reported("join")?;
+    let add = reported("add")?;
     environment.log(format!(
         "{} connections and {} messages during the upgrade",
-        told("connections")?,
-        told("messages")?
+        reported("connections")?,
+        reported("messages")?
     ));
+
     Ok(vec![
-        once("upgrade_refused", "connections", told("refused")?).with_requirement(Bound::AtMost(0.0)),
-        once("upgrade_lost", "messages", told("lost")?).with_requirement(Bound::AtMost(0.0)),
-        once("upgrade_wait_max", "s", told("wait")?),
+        once("upgrade_refused", "connections", reported("refused")?).with_requirement(Bound::AtMost(0.0)),
+        once("upgrade_lost", "messages", reported("lost")?).with_requirement(Bound::AtMost(0.0)),
+        once("upgrade_wait_max", "s", reported("wait")?),
         once("install_apt", "s", apt),
         once("install_init", "s", init),
         once("install_join", "s", join),
@@ -76,11 +79,11 @@ fn on_machines(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     ])
 }
 
-/// From lines such as `salon: figure init 12`. Of a step that several machines take, the slowest counts.
+/// Reads a figure from lines such as `salon: figure init 12`. If several machines take a step, the slowest counts.
 fn largest_figure(text: &str, name: &str) -> Result<f64> {
     let mark = format!(": figure {name} ");
-    let told = text.lines().filter_map(|line| line.split_once(&mark)?.1.trim().parse::<f64>().ok());
-    told.reduce(f64::max).with_context(|| format!("the machines did not report `{name}`:\n{text}"))
+    let reported = text.lines().filter_map(|line| line.split_once(&mark)?.1.trim().parse::<f64>().ok());
+    reported.reduce(f64::max).with_context(|| format!("the machines did not report `{name}`:\n{text}"))
 }
 
 #[cfg(test)]

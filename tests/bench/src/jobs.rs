@@ -22,7 +22,7 @@ const TASKS: usize = 60;
 /// The radiators share this machine's cores, so tasks that computed would only measure those.
 const TASK: &str = "sleep 10";
 
-/// From the command until all tasks are done, s.
+/// Returns the seconds from the command until all tasks are done.
 fn seconds_of(home: &Home, tasks: usize, line: &str) -> Result<f64> {
     let began = Instant::now();
     let job = home.run_job(&["--tasks", &tasks.to_string()], line)?;
@@ -42,15 +42,18 @@ fn seconds_of_xargs(home: &Home) -> Result<f64> {
     Ok(began.elapsed().as_secs_f64())
 }
 
-/// Until tasks take less than 0.05 cores in a warm room, s; and by how much the ledger then differs from the kernel, %.
+/// Returns the seconds until tasks take less than 0.05 cores in a warm room, and the percentage by which the ledger
+/// then differs from the kernel.
 fn warm_room(home: &Home) -> Result<(f64, f64)> {
     set_cold(home, RADIATORS[0], true)?;
     let job = home.run_job(&["--tasks", "8"], "while :; do :; done")?;
     home.wait_for_job(120, &job, "to compute", |line| line.energy.core_s > 30.0)?;
     let group = group_of_sandboxes(home.lab.radiator(RADIATORS[0])?)?;
+
     let began = Instant::now();
     set_cold(home, RADIATORS[0], false)?;
     let slowed = wait_until_slow(&group)?.saturating_duration_since(began);
+
     // A radiator reports every five seconds.
     std::thread::sleep(Duration::from_secs(6));
     let counted_ns = home.job(&job)?.energy.core_s * 1e9;
@@ -59,15 +62,17 @@ fn warm_room(home: &Home) -> Result<(f64, f64)> {
     Ok((slowed.as_secs_f64(), 100.0 * error))
 }
 
-fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     let home = form_with_jobs("bench-jobs", &RADIATORS, |_| Default::default())?;
     let (slowed, error) = warm_room(&home)?;
+
     RADIATORS.iter().try_for_each(|name| set_cold(&home, name, true))?;
     let ours = seconds_of(&home, TASKS, TASK)?;
     let xargs = seconds_of_xargs(&home)?;
-    ground.log(format!("{TASKS} tasks took {ours:.1} s, and {xargs:.1} s under xargs"));
+    environment.log(format!("{TASKS} tasks took {ours:.1} s, and {xargs:.1} s under xargs"));
     let few = seconds_of(&home, 600, ":")?;
     let many = seconds_of(&home, 6000, ":")?;
+
     let once = |name, unit, value| Figure::new(name, unit, value, vec![value]);
     Ok(vec![
         once("jobs_60_tasks", "s", ours)

@@ -1,6 +1,14 @@
 //! `make bench`: groups of figures, each measured in the same run as its comparison value.
 //!
-//! A group is a module with a function that returns its figures, and is listed in [`GROUPS`].
+//! A group is a module with a function that returns its figures, and is listed in [`GROUPS`]. [`figures`] stores the
+//! results, and [`run`] measures groups by name:
+//!
+//! ```no_run
+//! # fn main() -> anyhow::Result<()> {
+//! thermidor_bench::run(&["consensus".to_owned()])?;
+//! # Ok(())
+//! # }
+//! ```
 
 #![forbid(unsafe_code)]
 
@@ -75,21 +83,24 @@ pub const GROUPS: &[Group] = &[
 /// Runs the named groups, or all if there are no names.
 ///
 /// # Errors
-/// If a name or the number of rounds is wrong, before any group runs. Otherwise after all groups, with the names of the failed ones.
+/// If a name or the number of rounds is wrong, before any group runs. Otherwise after all groups, with the names of
+/// the groups that failed.
 pub fn run(names: &[String]) -> Result<()> {
-    let groups = chosen(names)?;
+    let groups = select_groups(names)?;
     volumes::rounds::rounds()?;
+
     let thermidor = thermidor_tests::program("thermidor")?;
     let target = thermidor.parent().and_then(Path::parent).context("thermidor lies in target/PROFILE")?;
-    let book = Figures::of(target);
+    let figure_store = Figures::of(target);
     let scratch = target.join("bench/scratch");
-    let _alone = clear_scratch(&scratch).with_context(|| format!("prepare {}", scratch.display()))?;
-    let ground = BenchEnvironment { scratch, thermidor };
+    let _lock = clear_scratch(&scratch).with_context(|| format!("prepare {}", scratch.display()))?;
+    let environment = BenchEnvironment { scratch, thermidor };
+
     let mut failed = Vec::new();
     for group in groups {
         println!("{}: {}", group.name, group.about);
         let began = Instant::now();
-        if let Err(error) = run_group(group, &ground, &book) {
+        if let Err(error) = run_group(group, &environment, &figure_store) {
             eprintln!("{} failed: {error:#}", group.name);
             failed.push(group.name);
         }
@@ -113,7 +124,7 @@ fn clear_scratch(scratch: &Path) -> Result<File> {
     Ok(lock)
 }
 
-fn chosen(names: &[String]) -> Result<Vec<&'static Group>> {
+fn select_groups(names: &[String]) -> Result<Vec<&'static Group>> {
     if names.is_empty() {
         return Ok(GROUPS.iter().collect());
     }
@@ -127,14 +138,16 @@ fn chosen(names: &[String]) -> Result<Vec<&'static Group>> {
     names.iter().map(find).collect()
 }
 
-fn run_group(group: &Group, ground: &BenchEnvironment, book: &Figures) -> Result<()> {
+fn run_group(group: &Group, environment: &BenchEnvironment, figure_store: &Figures) -> Result<()> {
     let wanted = group.wanted_figures()?;
-    book.remove(&wanted)?;
+    figure_store.remove(&wanted)?;
+
     let commit = commit()?;
-    let figures = (group.run)(ground)?;
+    let figures = (group.run)(environment)?;
     check(&wanted, &figures)?;
-    book.store(&figures, &commit, &jiff::Timestamp::now().to_string())?;
+    figure_store.store(&figures, &commit, &jiff::Timestamp::now().to_string())?;
     println!("{}", table(&figures));
+
     let lacking: Vec<&str> =
         wanted.into_iter().filter(|name| figures.iter().all(|f| f.name != *name)).collect();
     ensure!(lacking.is_empty(), "not measured: {}", lacking.join(", "));
@@ -165,12 +178,13 @@ fn check(wanted: &[&str], figures: &[Figure]) -> Result<()> {
 fn commit() -> Result<String> {
     let git = |args: &[&str]| -> Result<String> {
         let here = env!("CARGO_MANIFEST_DIR");
-        let said = Command::new("git").args(["-C", here]).args(args).output().context("start git")?;
-        if !said.status.success() {
-            bail!("git {}: {}", args.join(" "), String::from_utf8_lossy(&said.stderr).trim());
+        let output = Command::new("git").args(["-C", here]).args(args).output().context("start git")?;
+        if !output.status.success() {
+            bail!("git {}: {}", args.join(" "), String::from_utf8_lossy(&output.stderr).trim());
         }
-        Ok(String::from_utf8_lossy(&said.stdout).trim().to_owned())
+        Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
     };
+
     let changed = !git(&["status", "--porcelain"])?.is_empty();
     Ok(git(&["rev-parse", "--short=12", "HEAD"])? + if changed { "-changed" } else { "" })
 }
@@ -191,6 +205,7 @@ fn table(figures: &[Figure]) -> Table {
         "goal",
         "",
     ]);
+
     for figure in figures {
         let anchor = figure.anchor.as_ref();
         let bound = figure.required.or(figure.aim);
@@ -210,6 +225,7 @@ fn table(figures: &[Figure]) -> Table {
             verdict.to_owned(),
         ]);
     }
+
     for column in [1, 4, 5, 6, 7] {
         if let Some(column) = table.column_mut(column) {
             column.set_cell_alignment(CellAlignment::Right);
@@ -251,10 +267,12 @@ mod tests {
         let left = scratch.path().join("left");
         std::fs::create_dir(&left).unwrap();
         assert!(clear_scratch(scratch.path()).is_err() && left.exists());
+
         first.unlock().unwrap();
         clear_scratch(scratch.path()).unwrap();
         assert!(!left.exists());
     }
+
     use figures::Bound;
     use std::collections::BTreeSet;
 
@@ -264,10 +282,10 @@ mod tests {
 
     #[test]
     fn an_unknown_group_is_refused_with_the_names_there_are() {
-        let error = chosen(&["consensus".into(), "consensu".into()]).err().unwrap().to_string();
+        let error = select_groups(&["consensus".into(), "consensu".into()]).err().unwrap().to_string();
         assert!(error.contains("`consensu`") && error.contains("consensus, volumes"), "{error}");
-        assert_eq!(chosen(&[]).unwrap().len(), GROUPS.len());
-        assert_eq!(chosen(&["footprint".into()]).unwrap()[0].name, "footprint");
+        assert_eq!(select_groups(&[]).unwrap().len(), GROUPS.len());
+        assert_eq!(select_groups(&["footprint".into()]).unwrap()[0].name, "footprint");
     }
 
     #[test]
@@ -275,7 +293,7 @@ mod tests {
         let after =
             |start: &str| include_str!("../../../Makefile").lines().find_map(|line| line.strip_prefix(start));
         let names = Vec::from_iter(after("override BENCH := ").unwrap().split(' ').map(str::to_owned));
-        for group in chosen(&names).unwrap() {
+        for group in select_groups(&names).unwrap() {
             let list = group.chosen_by.and_then(|variable| after(&format!("export {variable} ?= ")));
             group.figures_named(list.unwrap_or_default()).unwrap();
         }
@@ -288,6 +306,7 @@ mod tests {
             150.0,
             vec![100.0, 150.0, 200.0],
         );
+
         let text = table(&[figure]).to_string();
         for cell in ["300 (200..800)", "150 (100..200)", "2.00 (2.00..4.00)"] {
             assert!(text.contains(cell), "{text}");
@@ -325,8 +344,9 @@ mod tests {
         let run = |_: &BenchEnvironment| Ok(vec![Figure::new("one", "s", 1.0, vec![1.0])]);
         let group = Group { name: "g", about: "", figures: &["one", "two"], chosen_by: None, run };
         let dir = tempfile::tempdir().unwrap();
-        let ground = BenchEnvironment { thermidor: "thermidor".into(), scratch: dir.path().to_owned() };
-        let error = run_group(&group, &ground, &Figures::of(dir.path())).unwrap_err();
+        let environment = BenchEnvironment { thermidor: "thermidor".into(), scratch: dir.path().to_owned() };
+
+        let error = run_group(&group, &environment, &Figures::of(dir.path())).unwrap_err();
         assert_eq!(error.to_string(), "not measured: two");
         let kept = std::fs::read_to_string(dir.path().join("figures.json")).unwrap();
         assert!(kept.contains("\"one\""), "{kept}");
@@ -339,8 +359,9 @@ mod tests {
         };
         let group = Group { name: "g", about: "", figures: &["late"], chosen_by: None, run };
         let dir = tempfile::tempdir().unwrap();
-        let ground = BenchEnvironment { thermidor: "thermidor".into(), scratch: dir.path().to_owned() };
-        let error = run_group(&group, &ground, &Figures::of(dir.path())).unwrap_err();
+        let environment = BenchEnvironment { thermidor: "thermidor".into(), scratch: dir.path().to_owned() };
+
+        let error = run_group(&group, &environment, &Figures::of(dir.path())).unwrap_err();
         assert!(error.to_string().contains("late"), "{error}");
         let kept = std::fs::read_to_string(dir.path().join("figures.json")).unwrap();
         assert!(kept.contains("\"late\""), "{kept}");

@@ -19,13 +19,13 @@ pub fn free_port() -> Result<SocketAddr> {
 #[derive(Debug)]
 pub struct ChildProcess {
     child: Child,
-    what: String,
+    description: String,
 }
 
 /// Starts processes that only use processor time, each in its own session like a container.
-pub fn busy_loops(ground: &BenchEnvironment, for_each_core: usize) -> Result<Vec<ChildProcess>> {
+pub fn busy_loops(environment: &BenchEnvironment, for_each_core: usize) -> Result<Vec<ChildProcess>> {
     let cores = std::thread::available_parallelism().context("count the cores")?.get();
-    let log = ground.scratch.join("busy.log");
+    let log = environment.scratch.join("busy.log");
     let start = |_| ChildProcess::start(Path::new("setsid"), ["sh", "-c", "while :; do :; done"], &[], &log);
     (0..for_each_core * cores).map(start).collect()
 }
@@ -40,13 +40,13 @@ impl ChildProcess {
         env: &[(&str, &OsStr)],
         log: &Path,
     ) -> Result<Self> {
-        let say = || File::options().create(true).append(true).open(log).context("open its log");
+        let open_log = || File::options().create(true).append(true).open(log).context("open its log");
         let mut command = Command::new("setpriv");
         command.args(["--pdeathsig", "KILL", "--"]).arg(program).args(args).envs(env.iter().copied());
-        command.stdin(Stdio::null()).stdout(say()?).stderr(say()?);
-        let what = format!("{} (log: {})", program.display(), log.display());
+        command.stdin(Stdio::null()).stdout(open_log()?).stderr(open_log()?);
+        let description = format!("{} (log: {})", program.display(), log.display());
         let child = command.spawn().with_context(|| format!("start {}", program.display()))?;
-        Ok(Self { child, what })
+        Ok(Self { child, description })
     }
 
     /// Starts a program that ours is compared with, at the priority that ours gives itself.
@@ -59,14 +59,14 @@ impl ChildProcess {
         self.child.id()
     }
 
-    /// An error if the process has ended.
+    /// Fails if the process has ended.
     pub fn check_running(&mut self) -> Result<()> {
         let ended = self.child.try_wait().context("look after a process")?;
-        ensure!(ended.is_none(), "a process ended unexpectedly: {}", self.what);
+        ensure!(ended.is_none(), "a process ended unexpectedly: {}", self.description);
         Ok(())
     }
 
-    /// Kills it (-9) and waits until it has ended.
+    /// Kills the process (-9) and waits until it has ended.
     pub fn kill9(&mut self) -> Result<()> {
         self.child.kill().context("kill a process")?;
         self.child.wait().context("wait for a killed process")?;

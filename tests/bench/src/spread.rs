@@ -9,14 +9,14 @@ pub struct Spread {
 }
 
 impl Spread {
-    /// `None` if there are no samples.
+    /// Returns the spread of the samples, or `None` if there are none.
     pub fn of(samples: &[f64]) -> Option<Self> {
         let least = samples.iter().copied().reduce(f64::min)?;
         let most = samples.iter().copied().reduce(f64::max)?;
         Some(Self { least, most })
     }
 
-    /// Of the ratios round by round. `None` if the samples don't pair up, or a ratio does not exist.
+    /// Returns the spread of the rounds' ratios, or `None` if the samples don't pair up or a ratio does not exist.
     pub fn of_ratios(ours: &[f64], theirs: &[f64]) -> Option<Self> {
         if ours.len() != theirs.len() || theirs.iter().any(|value| *value <= 0.0) {
             return None;

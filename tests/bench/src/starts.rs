@@ -17,26 +17,29 @@ pub const GROUP: Group = Group {
     run: measure,
 };
 
-fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     let wanted = GROUP.wanted_figures()?;
     let mut figures = Vec::new();
     if wanted.contains(&START) {
-        let figure = compared(START, ground.beside_release(time_start)?);
-        figures.push(if figure.anchor.is_some() {
-            figure.with_goal(Bound::RatioAtMost(0.5))
-        } else {
-            figure
-        });
+        let mut figure = compared(START, environment.beside_release(time_start)?);
+        if figure.anchor.is_some() {
+            figure = figure.with_goal(Bound::RatioAtMost(0.5));
+        }
+        figures.push(figure);
     }
     if wanted.contains(&APPLY) {
-        figures.push(compared(APPLY, ground.beside_release(|ground| time_first_apply(ground, 30))?));
+        figures.push(compared(
+            APPLY,
+            environment.beside_release(|environment| time_first_apply(environment, 30))?,
+        ));
     }
     Ok(figures)
 }
 
-fn time_start(ground: &BenchEnvironment) -> Result<f64> {
-    let seconds = SizedHome::form(ground, HomeSize { services: 100, ..HomeSize::LEAST })?.time_start()?;
-    ground.log(format!("all services ran again after {seconds:.1} s"));
+fn time_start(environment: &BenchEnvironment) -> Result<f64> {
+    let seconds =
+        SizedHome::form(environment, HomeSize { services: 100, ..HomeSize::LEAST })?.time_start()?;
+    environment.log(format!("all services ran again after {seconds:.1} s"));
     Ok(seconds)
 }
 

@@ -19,11 +19,11 @@ pub const ALICE: &str = "alice";
 pub const BOB: &str = "bob";
 /// The generation of both homes.
 pub const GENERATION: u64 = 1;
-/// The aim for a vault's memory, MiB.
+/// The aim for a vault's memory.
 pub const MEMORY_MAX_MIB: f64 = 64.0;
 
 /// How long a server may take to start.
-const OPEN: Duration = Duration::from_secs(20);
+const START_TIMEOUT: Duration = Duration::from_secs(20);
 /// The quota, which is never reached.
 const QUOTA: u64 = 1 << 40;
 
@@ -47,11 +47,12 @@ impl Vault {
         Self::start_as(place, ALICE, None)
     }
 
-    /// The same for a home of another name, which sends at most `down` bytes a second.
+    /// Like [`Self::start`], for a home of another name, which sends at most `down` bytes a second.
     pub fn start_as(place: &Path, name: &str, down: Option<u64>) -> Result<Self> {
         for folder in ["config", "data", "run"] {
             std::fs::create_dir_all(place.join(folder)).context("a folder of the vault")?;
         }
+
         let kit = bobs_kit()?;
         let friend = FriendConfig {
             transport: kit.transport()?.public(),
@@ -68,11 +69,12 @@ impl Vault {
         let friends = [(HomeName::new(BOB)?, friend)].into();
         VaultConfig::new(HomeName::new(name)?, GENERATION, &alices_key()?, friends)
             .write(&place.join("config"))?;
+
         let at = free_port()?;
-        let this = std::env::current_exe()?;
+        let program = std::env::current_exe()?;
         let root = place.display().to_string();
         let listen = at.to_string();
-        let process = ChildProcess::start(&this, [COMMAND, &root, &listen], &[], &place.join("log"))?;
+        let process = ChildProcess::start(&program, [COMMAND, &root, &listen], &[], &place.join("log"))?;
         wait_for_listener(at)?;
         Ok(Self { process, at })
     }
@@ -82,7 +84,7 @@ impl Vault {
 pub async fn forwarder(vault: SocketAddr) -> Result<Forwarder> {
     let own = OwnCertificate::new(&bobs_kit()?.transport()?, GENERATION)?;
     let pin = Pin::Key(alices_key()?.public());
-    Ok(Forwarder::open(vec![vault.to_string()], own, pin, OPEN).await?)
+    Ok(Forwarder::open(vec![vault.to_string()], own, pin, START_TIMEOUT).await?)
 }
 
 /// Serves a vault until the process is killed. `thermidor vault` does the same with the paths of its container.
@@ -102,7 +104,7 @@ pub fn runtime() -> Result<Runtime> {
     Ok(tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?)
 }
 
-/// The most resident memory that a process has had so far, MiB.
+/// The most resident memory that a process has had so far.
 pub fn peak_mib(pid: u32) -> Result<f64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).context("read a process's status")?;
     Ok(field(&status, "VmHWM")? as f64 / 1024.0)
@@ -111,7 +113,7 @@ pub fn peak_mib(pid: u32) -> Result<f64> {
 pub fn wait_for_listener(at: SocketAddr) -> Result<()> {
     let begun = Instant::now();
     while TcpStream::connect(at).is_err() {
-        ensure!(begun.elapsed() < OPEN, "no server listens on {at}");
+        ensure!(begun.elapsed() < START_TIMEOUT, "no server listens on {at}");
         std::thread::sleep(Duration::from_millis(20));
     }
     Ok(())

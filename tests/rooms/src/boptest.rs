@@ -11,7 +11,7 @@ const GOLDEN: [f64; 3] = [10.632_756_858, 2.147_404_077, 0.096_157_103_5];
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct BoptestRun {
-    /// Temperature at the start of every step, °C.
+    /// The temperature at the start of every step.
     pub temperature_c: Vec<f64>,
     /// How far discomfort, energy and peak are from BOPTEST's, each as a share of it.
     pub deviations: [f64; 3],
@@ -30,11 +30,13 @@ pub fn run() -> BoptestRun {
     let mut kw_per_m2 = vec![];
     let mut discomfort_kh = 0.0;
     let outside = |c: f64| (20.0 - c).max(0.0) + (c - 23.0).max(0.0);
+
     for step in 0..(48.0 * 3600.0 / STEP_S) as usize {
         let at_c = room.temperature_c;
         let power_w = 2000.0 * ((20.0 - at_c).max(0.0) - (at_c - 23.0).max(0.0));
         temperature_c.push(at_c);
         kw_per_m2.push(power_w.abs() / 0.99 / 10.0 / 1000.0);
+
         let part_s = STEP_S / PARTS as f64;
         for part in 0..PARTS {
             let middle_s = step as f64 * STEP_S + (part as f64 + 0.5) * part_s;
@@ -44,6 +46,7 @@ pub fn run() -> BoptestRun {
             discomfort_kh += (before + outside(room.temperature_c)) / 2.0 * part_s / 3600.0;
         }
     }
+
     let energy = kw_per_m2.iter().sum::<f64>() * STEP_S / 3600.0;
     let peak = kw_per_m2.windows(3).map(|kw| kw.iter().sum::<f64>() / 3.0).fold(0.0, f64::max);
     let ours = [discomfort_kh, energy, peak];

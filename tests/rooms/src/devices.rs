@@ -14,7 +14,7 @@ const STEP_S: usize = 30;
 pub struct Thermometer {
     pub step_k: f64,
     pub every_minutes: usize,
-    /// It also reports as soon as the temperature has changed by this much, K.
+    /// The sensor also reports as soon as the temperature has changed by this much.
     pub after_k: f64,
 }
 
@@ -33,49 +33,49 @@ impl Thermometer {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum SensorFault {
     Silent,
-    /// It shows its last reading plus this, K.
+    /// The sensor shows its last reading plus so many kelvin.
     Stuck(f64),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct DeviceTrial {
-    /// Its rule is not used, nor its sensor.
+    /// The room, whose rule and sensor are not used.
     pub room: RoomTrial,
     pub computer_w: f64,
     pub element_w: f64,
     pub thermometer: Thermometer,
-    /// From this hour on.
+    /// The hour from which the sensor has a fault, and that fault.
     pub fault: Option<(usize, SensorFault)>,
     /// From this hour on the element gives no heat, though its plug obeys.
     pub unplugged: Option<usize>,
 }
 
-/// With a fault, only the time from then on counts.
+/// The results of a [`DeviceTrial`]. With a fault, only the time from then on counts.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct DeviceFigures {
     pub kwh: f64,
     pub under_kh: f64,
-    /// Of the element; on and off are two.
+    /// How often the element was switched; on and off count as two.
     pub switchings: u32,
     pub lowest_c: f64,
-    /// The room's highest temperature in each hour, °C.
+    /// The room's highest temperature in each hour.
     pub hourly_c: Vec<f64>,
-    /// The hour in which each trouble began.
+    /// Each fault that was reported, with the hour in which it began.
     pub troubles: Vec<(usize, HeatFault)>,
 }
 
 impl DeviceTrial {
-    /// 35 W and 1,500 W.
+    /// A computer of 35 W and an element of 1,500 W.
     pub fn mini_pc(room: RoomTrial, thermometer: Thermometer) -> Self {
         Self { room, computer_w: 35.0, element_w: 1500.0, thermometer, fault: None, unplugged: None }
     }
 
-    /// 500 W, and no element.
+    /// A computer of 500 W, and no element.
     pub fn workstation(room: RoomTrial, thermometer: Thermometer) -> Self {
         Self { room, computer_w: 500.0, element_w: 0.0, thermometer, fault: None, unplugged: None }
     }
 
-    /// Under Thermidor's regulator, which is told nothing about the room.
+    /// Runs the trial under Thermidor's regulator, which is told nothing about the room.
     pub fn regulated(&self, weather: &[(f64, f64)]) -> DeviceFigures {
         let mut spec = radiator(self.comfort());
         let switch = SwitchSpec::Command { on: Vec::new(), off: Vec::new() };
@@ -87,11 +87,12 @@ impl DeviceTrial {
             lacks_timer: false,
             reports: None,
         });
+
         let mut regulator = Regulator::new(&spec, Memory::default());
         self.run(weather, |inputs| regulator.step(inputs))
     }
 
-    /// The most by which the room is above its target, or above where the sun alone would have taken it, K.
+    /// The most by which the room is above its target, or above where the sun alone would have taken it.
     pub fn overheated_k(&self, weather: &[(f64, f64)]) -> f64 {
         let ideal =
             Self { computer_w: 500.0, element_w: 0.0, thermometer: Thermometer::USUAL, fault: None, ..*self };
@@ -100,7 +101,8 @@ impl DeviceTrial {
         both.skip(from).map(|(real_c, ideal_c)| real_c - ideal_c.max(TARGET_C)).fold(0.0, f64::max)
     }
 
-    /// The same until a stuck sensor is given up. From then on the room gets the fallback's floor, whatever it needs.
+    /// Like [`Self::overheated_k`], until a stuck sensor is given up. From then on the room gets the fallback's floor,
+    /// whatever it needs.
     pub fn overheated_until_found_k(&self, weather: &[(f64, f64)]) -> f64 {
         let troubles = self.regulated(weather).troubles;
         let found = troubles.iter().find(|(_, fault)| *fault == HeatFault::Disbelieved(Disbelief::Stuck));
@@ -138,10 +140,13 @@ impl DeviceTrial {
         };
         let mut last = Decision::default();
         let element_w = |decision: &Decision| if decision.element_on { self.element_w } else { 0.0 };
+
         for second in (0..weather.len() * 3600).step_by(STEP_S) {
             let hour = second / 3600;
             let air_c = room.air_c();
             let (outdoor_c, sun_w_per_m2) = weather[hour];
+
+            // The sensor reports, and the rule decides.
             let fault = self.fault.filter(|(from, _)| hour >= *from).map(|(_, fault)| fault);
             if fault.is_none() && (second % (every_minutes * 60) == 0 || (air_c - read_c).abs() >= after_k) {
                 read_c = (air_c / step_k).round() * step_k;
@@ -159,11 +164,14 @@ impl DeviceTrial {
                 ..without_readings(second / 60, STEP_S as f64, self.computer_w)
             };
             let decision = decide(&inputs);
+
+            // The room takes the heat for one step.
             let given_w =
                 if self.unplugged.is_some_and(|from| hour >= from) { 0.0 } else { element_w(&decision) };
             let heat_w = decision.computer_w + given_w;
             let hours = STEP_S as f64 / 3600.0;
             room = room.after_s(GAINS_W + SUN_M2 * sun_w_per_m2 + heat_w, outdoor_c, STEP_S as f64);
+
             figures.hourly_c[hour] = figures.hourly_c[hour].max(air_c);
             if fault.is_some() == self.fault.is_some() {
                 figures.kwh += heat_w * hours / 1000.0;

@@ -1,5 +1,17 @@
 //! A year of one room under Thermidor's regulator and under three well-known rules: 18 W/K, 2.4 MJ/K, 500 W, 19 °C,
 //! 0.6 m² for the sun and 40 W of other gains.
+//!
+//! [`RoomTrial`] runs such a year, [`devices`] adds imperfect sensors and a heater, and [`boptest`] checks the room's
+//! model against BOPTEST's results.
+//!
+//! ```no_run
+//! use thermidor_rooms::{ControlRule, RoomTrial};
+//!
+//! // Each hour has 5 °C outdoors and no sun.
+//! let weather = vec![(5.0, 0.0); 365 * 24];
+//! let figures = RoomTrial { rule: ControlRule::Hysteresis, ..RoomTrial::default() }.run(&weather);
+//! println!("{:.0} kWh, {:.0} K·h too cold", figures.kwh, figures.under_kh);
+//! ```
 
 #![forbid(unsafe_code)]
 
@@ -16,6 +28,7 @@ const POWER_W: f64 = 500.0;
 const TARGET_C: f64 = 19.0;
 const SUN_M2: f64 = 0.6;
 const GAINS_W: f64 = 40.0;
+
 const STEP_MINUTES: u16 = 5;
 const STEP_S: f64 = STEP_MINUTES as f64 * 60.0;
 const MORNING_MINUTE: u16 = 7 * 60;
@@ -40,11 +53,11 @@ pub enum ControlRule {
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct RoomTrial {
     pub rule: ControlRule,
-    /// 17 °C from 22:00 to 07:00.
+    /// Whether the target is 17 °C from 22:00 to 07:00.
     pub night_setback: bool,
-    /// The same loss and capacity, as air and walls.
+    /// Whether the same loss and capacity are split between air and walls.
     pub massive: bool,
-    /// The steps in which the room's sensor reads, K; 0: exactly.
+    /// The steps in which the room's sensor reads, or 0 if it reads exactly.
     pub sensor_step_k: f64,
     pub without_outdoor_sensor: bool,
 }
@@ -59,9 +72,9 @@ pub struct TrialFigures {
     pub within_share: f64,
     /// Days on which the room would be 0.3 K too cold at 07:00 without heating ahead.
     pub mornings: u32,
-    /// Those of them on which the sensor reached the target between 06:50 and 07:10, and not earlier.
+    /// The `mornings` on which the sensor reached the target between 06:50 and 07:10, and not earlier.
     pub mornings_on_time: u32,
-    /// Those of them on which the room was within 0.2 K of the target at 07:00.
+    /// The `mornings` on which the room was within 0.2 K of the target at 07:00.
     pub mornings_warm: u32,
     /// Heat loss, W/K, and heat capacity, kJ/K, as learned after 48 hours.
     pub learned: Option<(f64, f64)>,
@@ -99,9 +112,10 @@ impl TrialRoom {
         self
     }
 
-    /// After a step with the heat that brings it nearest to the target.
+    /// Returns the room after a step with the heat that brings it nearest to the target.
     fn perfectly_after(self, free_w: f64, outdoor_c: f64, target_c: f64) -> Self {
-        let [least_c, most_c] = [0.0, POWER_W].map(|heat_w| self.after(free_w + heat_w, outdoor_c).air_c());
+        let least_c = self.after(free_w, outdoor_c).air_c();
+        let most_c = self.after(free_w + POWER_W, outdoor_c).air_c();
         self.after(free_w + POWER_W * ((target_c - least_c) / (most_c - least_c)).clamp(0.0, 1.0), outdoor_c)
     }
 }
@@ -112,17 +126,21 @@ impl RoomTrial {
         let comfort =
             ComfortSpec { target_c: TARGET_C, schedule: Vec::from_iter(self.night_setback.then_some(NIGHT)) };
         let mut regulator = Regulator::new(&radiator(comfort.clone()), Memory::default());
-        let (mut room, mut perfect) = (self.room(), self.room());
+        let mut room = self.room();
+        let mut perfect = self.room();
         let mut figures = TrialFigures::default();
         let mut heat_w = 0.0;
         let mut possible = 0_u32;
         let mut within = 0_u32;
         let mut morning = TrialMorning::default();
+
         for minute in (0..weather.len() * 60).step_by(STEP_MINUTES.into()) {
             let (outdoor_c, sun_w_per_m2) = weather[minute / 60];
             let minute_of_day = (minute % 1440) as u16;
             let target_c = comfort.target_at(minute_of_day);
             let read_c = self.read(room.air_c());
+
+            // The rule decides the heat of this step.
             let switched = |band_k: f64| match target_c - read_c {
                 missing_k if missing_k >= band_k => POWER_W,
                 missing_k if missing_k < -band_k => 0.0,
@@ -145,13 +163,16 @@ impl RoomTrial {
                     regulator.step(&known).computer_w
                 }
             };
+
             if minute == 48 * 60 {
                 figures.learned = regulator.learned();
             }
             morning.observe(minute_of_day, read_c, [room.air_c(), perfect.air_c()], &mut figures);
+
             let free_w = GAINS_W + SUN_M2 * sun_w_per_m2;
             room = room.after(free_w + heat_w, outdoor_c);
             perfect = perfect.perfectly_after(free_w, outdoor_c, target_c);
+
             figures.kwh += heat_w * STEP_S / 3.6e6;
             figures.under_kh += (target_c - room.air_c()).max(0.0) * STEP_S / 3600.0;
             if (perfect.air_c() - target_c).abs() < 0.01 {
@@ -197,18 +218,20 @@ impl TrialMorning {
         if minute == 0 {
             *self = Self::default();
         }
+
         if read_c < TARGET_C - 1e-9 {
             self.was_cold = true;
         } else if self.was_cold {
             self.reached_minute.get_or_insert(minute);
         }
+
         if minute == MORNING_MINUTE && unprepared_c < TARGET_C - 0.3 {
             self.counts = true;
             figures.mornings += 1;
             figures.mornings_warm += u32::from((air_c - TARGET_C).abs() <= 0.2);
         }
         if minute == MORNING_MINUTE + 10 && self.counts {
-            // It was reached at some time in the step before it was seen.
+            // The target was reached at some time in the step before that was seen.
             figures.mornings_on_time +=
                 u32::from(self.reached_minute.is_some_and(|at| at > MORNING_MINUTE - 10));
         }

@@ -22,14 +22,14 @@ pub fn write_large(dir: &Path, bytes: u64) -> Result<()> {
 
 /// Writes different files of 200 to 2,000 letters.
 pub fn write_small(dir: &Path, count: u64) -> Result<()> {
-    let mut drawn = StdRng::seed_from_u64(1789);
+    let mut rng = StdRng::seed_from_u64(1789);
     for number in 0..count {
         let folder = dir.join((number / PER_FOLDER).to_string());
         if number.is_multiple_of(PER_FOLDER) {
             fs::create_dir_all(&folder)?;
         }
-        let length: usize = drawn.random_range(200..=2000);
-        let text: Vec<u8> = (0..length).map(|_| drawn.random_range(b'a'..=b'z')).collect();
+        let length: usize = rng.random_range(200..=2000);
+        let text: Vec<u8> = (0..length).map(|_| rng.random_range(b'a'..=b'z')).collect();
         fs::write(folder.join(number.to_string()), text).context("write a small file")?;
     }
     Ok(())
@@ -51,14 +51,14 @@ pub fn write_photos(dir: &Path, count: u64) -> Result<()> {
 pub fn write_messages(dir: &Path, numbers: Range<u64>) -> Result<()> {
     fs::create_dir_all(dir)?;
     for number in numbers {
-        let mut drawn = StdRng::seed_from_u64(number);
-        let body: String = (0..400).map(|_| drawn.random_range('a'..='z')).collect();
+        let mut rng = StdRng::seed_from_u64(number);
+        let body: String = (0..400).map(|_| rng.random_range('a'..='z')).collect();
         let text =
             format!("From: paul@example.net\nTo: marie@example.org\nSubject: note {number}\n\n{body}\n");
 
         let seconds = 1_500_000_000 + number * 3000;
-        let micros: u32 = drawn.random_range(0..1_000_000);
-        let pid: u32 = drawn.random_range(1..30_000);
+        let micros: u32 = rng.random_range(0..1_000_000);
+        let pid: u32 = rng.random_range(1..30_000);
         let name = format!("{seconds}.M{micros}P{pid}.mail,S={},W={}:2,S", text.len(), text.len() + 5);
         fs::write(dir.join(name), text).context("write a message")?;
     }
@@ -73,11 +73,12 @@ pub fn fingerprint(root: &Path) -> Result<blake3::Hash> {
         let entries = fs::read_dir(&folder).with_context(|| folder.display().to_string())?;
         let mut paths = entries.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<PathBuf>>>()?;
         paths.sort();
+
         for path in paths {
-            let about = path.symlink_metadata()?;
-            let recorded = (path.strip_prefix(root)?, about.mode(), about.uid(), about.modified()?);
+            let metadata = path.symlink_metadata()?;
+            let recorded = (path.strip_prefix(root)?, metadata.mode(), metadata.uid(), metadata.modified()?);
             hasher.update(format!("{recorded:?}").as_bytes());
-            if about.is_dir() {
+            if metadata.is_dir() {
                 folders.push(path);
             } else {
                 hasher.update_reader(File::open(&path)?)?;
@@ -106,8 +107,10 @@ mod tests {
         assert!(
             std::process::Command::new("cp").arg("-a").args([&source, &copy]).status().unwrap().success()
         );
+
         let wanted = fingerprint(&source).unwrap();
         assert_eq!(fingerprint(&copy).unwrap(), wanted);
+
         let large = copy.join("large");
         let time = large.metadata().unwrap().modified().unwrap();
         let mut content = fs::read(&large).unwrap();
@@ -115,6 +118,7 @@ mod tests {
         fs::write(&large, content).unwrap();
         File::open(&large).unwrap().set_modified(time).unwrap();
         assert_ne!(fingerprint(&copy).unwrap(), wanted);
+
         fs::remove_file(source.join("large")).unwrap();
         assert_ne!(fingerprint(&source).unwrap(), wanted);
     }

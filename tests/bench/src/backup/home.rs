@@ -23,11 +23,13 @@ use tokio::sync::watch;
 pub const COMMAND: &str = "backup-home";
 /// The service, and its folder in the vault.
 pub(super) const SERVICE: &str = "mail";
-const PATIENCE: Duration = Duration::from_secs(60);
+
+const VAULT_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// Backups are dated a minute apart from a midnight on, so that no run meets the deeper proof of a new day.
 const FIRST_BACKUP_MS: UnixMs = 20_000 * 24 * 3_600_000;
 const BACKUP_INTERVAL_MS: u64 = 60_000;
-/// Stands for the positions of the service's volumes.
+/// A stand-in for the positions of the service's volumes.
 const CONTENT: &str = "nothing was written";
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
@@ -63,6 +65,7 @@ async fn take_step(orders: &HomeOrders) -> Result<()> {
     // A restore has nothing of what the backup has cached.
     let cache = state.join(format!("cache-{step:?}"));
     std::fs::create_dir_all(&cache).with_context(|| cache.display().to_string())?;
+
     let kit = vault::bobs_kit()?;
     let is_place = orders.to.starts_with('/');
     let (server, forwarder);
@@ -73,6 +76,7 @@ async fn take_step(orders: &HomeOrders) -> Result<()> {
         forwarder = vault::forwarder(orders.to.parse()?).await?;
         forwarder.at()
     };
+
     let settings = match step {
         HomeStep::Init | HomeStep::Backup | HomeStep::Unchanged => ResticSettings::new(cache),
         HomeStep::Restore => ResticSettings::for_restore(cache),
@@ -90,6 +94,7 @@ async fn take_step(orders: &HomeOrders) -> Result<()> {
         folder_name: SERVICE.into(),
         challenges: state.join("challenges.json"),
     };
+
     let record_file = state.join("record.json");
     match step {
         HomeStep::Init => Ok(restic.init(&job.repository(None)?).await?),
@@ -112,10 +117,10 @@ async fn open_place(orders: &HomeOrders, kit: &Kit) -> Result<PlaceServer> {
     Ok(PlaceServer::open(place, Some(writer), None).await?)
 }
 
-/// A whole job: compare, back up, sign, prove.
+/// Runs a whole job, which compares, backs up, signs and proves.
 async fn back_up(job: &VaultJob<'_>, files: &Path, record_file: &Path) -> Result<()> {
-    let was = read_record(record_file)?;
-    let taken = next_time(&was);
+    let previous = read_record(record_file)?;
+    let taken = next_time(&previous);
     let progress = watch::Sender::new(Progress::default());
     let frozen = FrozenFiles {
         dir: files,
@@ -128,22 +133,22 @@ async fn back_up(job: &VaultJob<'_>, files: &Path, record_file: &Path) -> Result
         images: &[],
         exclude: &[],
     };
-    let record = job.back_up_files(&frozen, &was, || taken).await;
+    let record = job.back_up_files(&frozen, &previous, || taken).await;
 
-    // The daemon notes the content, and has deleted old backups earlier that day.
+    // The daemon records the content, and has deleted old backups earlier that day.
     let record = BackupRecord { content: Some(CONTENT.into()), tidied: Some(FIRST_BACKUP_MS - 1), ..record };
     write_record(record_file, &record)
 }
 
 async fn confirm_unchanged(job: &VaultJob<'_>, record_file: &Path) -> Result<()> {
-    let was = read_record(record_file)?;
-    let taken = next_time(&was);
-    let record = job.confirm_unchanged(CONTENT, taken, &was, || taken).await;
+    let previous = read_record(record_file)?;
+    let taken = next_time(&previous);
+    let record = job.confirm_unchanged(CONTENT, taken, &previous, || taken).await;
     write_record(record_file, &record.context("the backup was not skipped")?)
 }
 
-fn next_time(was: &BackupRecord) -> UnixMs {
-    was.proven.map_or(FIRST_BACKUP_MS, |proven| proven + BACKUP_INTERVAL_MS)
+fn next_time(previous: &BackupRecord) -> UnixMs {
+    previous.proven.map_or(FIRST_BACKUP_MS, |proven| proven + BACKUP_INTERVAL_MS)
 }
 
 fn read_record(file: &Path) -> Result<BackupRecord> {
@@ -166,11 +171,14 @@ fn write_record(file: &Path, record: &BackupRecord) -> Result<()> {
 pub(crate) async fn restore(job: &VaultJob<'_>, target: &Path, cache: &Path) -> Result<()> {
     let repository = job.repository(None)?;
     let snapshots = job.restic.snapshots(&repository).await?;
+
     let stream = TcpStream::connect(job.address).await?;
-    let mut client = VaultClient::handshake(stream, job.home.clone(), job.vault.clone(), PATIENCE).await?;
+    let mut client =
+        VaultClient::handshake(stream, job.home.clone(), job.vault.clone(), VAULT_TIMEOUT).await?;
     if !client.unsigned_snapshots(&repository.folder, &job.kit.signer()?.public()).await?.is_empty() {
         bail!("a snapshot is incomplete");
     }
+
     let tree = snapshots.last().and_then(|snapshot| snapshot.tree).context("there is no snapshot")?;
     let contents = Contents::new(job.restic.open(&repository, cache).await?);
     let all = Selection { trees: vec![tree], path: String::new(), present: None };

@@ -41,7 +41,8 @@ pub const GROUP: Group = Group {
 /// The large sizes; `THERMIDOR_BENCH_PERCENT` scales them.
 const FILES: u64 = 200_000;
 const MESSAGES: u64 = 50_000;
-/// Each size with its word in the figures' names, and what the large one is divided by.
+
+/// The name of each size in the figures, and the divisor that gives it from the large size.
 const SIZES: [(&str, u64); 2] = [("small", 10), ("large", 1)];
 const EARLIER_BACKUPS: [u64; 2] = [10, 100];
 /// The photos exist as the source, in a repository, and restored.
@@ -66,20 +67,20 @@ enum BackedUpData {
 }
 
 struct HouseholdBackups<'a> {
-    ground: &'a BenchEnvironment,
+    environment: &'a BenchEnvironment,
     rest_server: PathBuf,
     wanted: Vec<&'static str>,
 }
 
-fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     let percent: u64 = setting("THERMIDOR_BENCH_PERCENT", 100)?;
-    let room_mib = (DiskSpace::of(&ground.scratch)?.free >> 20) / 2 / PHOTO_COPIES;
+    let room_mib = (DiskSpace::of(&environment.scratch)?.free >> 20) / 2 / PHOTO_COPIES;
     let photos_mib = setting("THERMIDOR_BENCH_MIB", room_mib * percent / 100)?.min(room_mib);
     let photos = photos_mib / files::PHOTO_MIB;
     ensure!(percent > 0 && photos >= 10, "THERMIDOR_BENCH_PERCENT or THERMIDOR_BENCH_MIB is too small");
 
     let rest_server = pinned_program("rest-server")?;
-    let bench = HouseholdBackups { ground, rest_server, wanted: GROUP.wanted_figures()? };
+    let bench = HouseholdBackups { environment, rest_server, wanted: GROUP.wanted_figures()? };
     let mut all = Vec::new();
     for (size, divisor) in SIZES {
         let scaled = |count: u64| count * percent / 100 / divisor;
@@ -97,7 +98,7 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     }
 
     for line in all.iter().filter_map(|figure| growth(figure, &all)) {
-        ground.log(line);
+        environment.log(line);
     }
     Ok(all)
 }
@@ -108,7 +109,7 @@ impl HouseholdBackups<'_> {
     }
 
     fn new_folder(&self) -> Result<TempDir> {
-        tempfile::tempdir_in(&self.ground.scratch).context("make a folder")
+        tempfile::tempdir_in(&self.environment.scratch).context("make a folder")
     }
 
     /// The wanted figures of [`STEPS`] whose names begin with `prefix`.
@@ -122,11 +123,11 @@ impl HouseholdBackups<'_> {
         let volume = source.path().join("volumes/files");
         match workload {
             BackedUpData::SmallFiles(count) => {
-                self.ground.log(format!("{count} small files"));
+                self.environment.log(format!("{count} small files"));
                 files::write_small(&volume, count)?;
             }
             BackedUpData::Photos(count) => {
-                self.ground.log(format!("{count} photos, {} MiB", count * files::PHOTO_MIB));
+                self.environment.log(format!("{count} photos, {} MiB", count * files::PHOTO_MIB));
                 files::write_photos(&volume, count)?;
             }
         }
@@ -150,7 +151,11 @@ impl HouseholdBackups<'_> {
         let mut figures = Vec::new();
         for (step, (name, (_, aim))) in names.into_iter().zip(STEPS).enumerate() {
             let Some(name) = name else { continue };
-            let [ours, theirs] = seconds.each_ref().map(|all| Vec::from_iter(all.iter().map(|it| it[step])));
+            let samples = |side: BackupSide| -> Vec<f64> {
+                seconds[side as usize].iter().map(|steps| steps[step]).collect()
+            };
+            let ours = samples(BackupSide::Thermidor);
+            let theirs = samples(BackupSide::Restic);
             figures
                 .push(compared(name, "s", &ours, REST_SERVER, &theirs)?.with_goal(Bound::RatioAtMost(aim)));
         }
@@ -169,13 +174,13 @@ impl HouseholdBackups<'_> {
                 (trip, folders.plain_backup(&server.url)?)
             }
         };
-        self.ground.log(format!("{side:?}: {trip}; unchanged {unchanged}"));
+        self.environment.log(format!("{side:?}: {trip}; unchanged {unchanged}"));
         Ok([trip.backup.seconds, trip.restore.seconds, unchanged.seconds])
     }
 
     /// The processor time of a backup with its proof, after one message has arrived in an inbox.
     fn new_message(&self, name: &'static str, messages: u64, earlier: u64) -> Result<Figure> {
-        self.ground.log(format!("an inbox of {messages} messages, with {earlier} earlier backups"));
+        self.environment.log(format!("an inbox of {messages} messages, with {earlier} earlier backups"));
         let source = self.new_folder()?;
         let place = self.new_folder()?;
         let folders = TripFolders { source: source.path(), place: place.path() };
@@ -202,7 +207,7 @@ impl HouseholdBackups<'_> {
                     ],
                 };
                 let costs = Vec::from_iter(steps.iter().map(ToString::to_string));
-                self.ground.log(format!("{side:?}: {}", costs.join("; check ")));
+                self.environment.log(format!("{side:?}: {}", costs.join("; check ")));
                 cpu_s[side as usize].push(steps.iter().map(|step| step.cpu_s).sum());
             }
         }

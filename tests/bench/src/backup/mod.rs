@@ -36,18 +36,20 @@ pub const GROUP: Group = Group {
 const LARGE_BYTES: u64 = 1 << 30;
 const SMALL_FILES: u64 = 200_000;
 const BLOBS: u64 = 100_000;
+
 /// How often each target is measured; `THERMIDOR_BENCH_ROUNDS` overrides both.
 const LARGE_ROUNDS: usize = 5;
 const SMALL_ROUNDS: usize = 1;
 
 const TIME_AIM: Bound = Bound::RatioAtMost(1.2);
+
 /// Shares of a machine with 1 GB, in MiB. The fetcher is part of the daemon.
 const RESTIC_MAX_MIB: f64 = 512.0;
 const FETCHER_MAX_MIB: f64 = 256.0;
-/// Of restic and Thermidor together.
+/// The limit for restic and Thermidor together.
 const DISK_MAX_MIB: f64 = 256.0;
 
-const CHECKED: &str = "restic to a folder, with check";
+const CHECKED_FOLDER_BASELINE: &str = "restic to a folder, with check";
 
 /// All rounds with one kind of files.
 #[derive(Default)]
@@ -59,53 +61,63 @@ struct BackupRounds {
     rest_server: Vec<RoundTrip>,
 }
 
-fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     let percent: u64 = setting("THERMIDOR_BENCH_PERCENT", 100)?;
     let rounds = |otherwise: usize| setting("THERMIDOR_BENCH_ROUNDS", otherwise);
     ensure!(
         percent > 0 && rounds(1)? > 0,
         "THERMIDOR_BENCH_PERCENT and THERMIDOR_BENCH_ROUNDS must not be 0"
     );
-    let [bytes, count, blobs] = [LARGE_BYTES, SMALL_FILES, BLOBS].map(|size| size * percent / 100);
+    let bytes = LARGE_BYTES * percent / 100;
+    let count = SMALL_FILES * percent / 100;
+    let blobs = BLOBS * percent / 100;
+
     let server = pinned_program("rest-server")?;
-    let dir = tempfile::tempdir_in(&ground.scratch).context("make a folder")?;
+    let dir = tempfile::tempdir_in(&environment.scratch).context("make a folder")?;
     let large = dir.path().join("large");
     let small = dir.path().join("small");
 
     let wanted = GROUP.wanted_figures()?;
     let wants = |part: &str| wanted.iter().any(|name| name.contains(part));
-    // Peaks of memory are those of both kinds of files.
+    // A peak of memory is taken over both kinds of files.
     let wants_peaks = wanted.iter().any(|name| name.ends_with("_rss"));
-    let mut of_large = BackupRounds::default();
-    let mut of_small = BackupRounds::default();
+    let mut large_rounds = BackupRounds::default();
+    let mut small_rounds = BackupRounds::default();
     let mut blobs_mib = None;
+
     if wants_peaks || wants("_large") {
-        ground.log(format!("one file of {} MiB", bytes >> 20));
+        environment.log(format!("one file of {} MiB", bytes >> 20));
         files::write_large(&large, bytes)?;
-        of_large = compare(ground, &large, &server, rounds(LARGE_ROUNDS)?)?;
+        large_rounds = compare(environment, &large, &server, rounds(LARGE_ROUNDS)?)?;
     }
     if wants_peaks || wants("_small") {
-        ground.log(format!("{count} small files"));
+        environment.log(format!("{count} small files"));
         files::write_small(&small, count)?;
-        of_small = compare(ground, &small, &server, rounds(SMALL_ROUNDS)?)?;
+        small_rounds = compare(environment, &small, &server, rounds(SMALL_ROUNDS)?)?;
     }
     if wants("_many_blobs") {
         let mib = many_blobs::vault_memory(dir.path(), blobs)?;
-        ground.log(format!("{blobs} blobs: the vault took {mib:.1} MiB at most"));
+        environment.log(format!("{blobs} blobs: the vault took {mib:.1} MiB at most"));
         blobs_mib = Some(mib);
     }
-    let mut all = figures(&of_large, &of_small, blobs_mib)?;
+
+    let mut all = figures(&large_rounds, &small_rounds, blobs_mib)?;
     all.retain(|figure| wanted.contains(&figure.name));
     Ok(all)
 }
 
-/// Measures the four targets in turn; another one is the first in each round.
-fn compare(ground: &BenchEnvironment, source: &Path, server: &Path, rounds: usize) -> Result<BackupRounds> {
+/// Measures the four targets in turn. Each round begins with a different target.
+fn compare(
+    environment: &BenchEnvironment,
+    source: &Path,
+    server: &Path,
+    rounds: usize,
+) -> Result<BackupRounds> {
     let wanted = files::fingerprint(source)?;
     let mut all = BackupRounds::default();
     for round in 0..rounds {
         for turn in round..round + 4 {
-            let place = tempfile::tempdir_in(&ground.scratch).context("make a folder")?;
+            let place = tempfile::tempdir_in(&environment.scratch).context("make a folder")?;
             let folders = TripFolders { source, place: place.path() };
             let (name, trips, trip) = match turn % 4 {
                 0 => {
@@ -117,7 +129,7 @@ fn compare(ground: &BenchEnvironment, source: &Path, server: &Path, rounds: usiz
                 _ => (REST_SERVER, &mut all.rest_server, folders.with_rest_server(server)?.0),
             };
             folders.ensure_restored(wanted).context(name)?;
-            ground.log(format!("round {}, {name}: {trip}", round + 1));
+            environment.log(format!("round {}, {name}: {trip}", round + 1));
             trips.push(trip);
         }
     }
@@ -126,21 +138,25 @@ fn compare(ground: &BenchEnvironment, source: &Path, server: &Path, rounds: usiz
 
 /// The figures of what was measured.
 fn figures(large: &BackupRounds, small: &BackupRounds, blobs_mib: Option<f64>) -> Result<Vec<Figure>> {
-    // The most of any round with either kind of files.
-    let memory = |name: &'static str, anchor: &str, most: f64, of: fn(&RoundTrip) -> f64| {
-        let ours: Vec<f64> = large.ours.iter().chain(&small.ours).map(of).collect();
-        let theirs: Vec<f64> = large.rest_server.iter().chain(&small.rest_server).map(of).collect();
+    // A memory figure is the highest peak of any round with either kind of files.
+    let memory = |name: &'static str, anchor: &str, max_mib: f64, peak_of: fn(&RoundTrip) -> f64| {
+        let ours: Vec<f64> = large.ours.iter().chain(&small.ours).map(peak_of).collect();
+        let theirs: Vec<f64> = large.rest_server.iter().chain(&small.rest_server).map(peak_of).collect();
         Figure::new(name, "MiB", quantile(&ours, 1.0), ours)
             .with_baseline(anchor, quantile(&theirs, 1.0), theirs)
-            .with_goal(Bound::AtMost(most))
+            .with_goal(Bound::AtMost(max_mib))
     };
+
     let mut all: Vec<Figure> = Vec::new();
     for (name, rounds) in [("disk_large", large), ("disk_small", small)] {
         if !rounds.disk.is_empty() {
             let seconds = Vec::from_iter(rounds.disk.iter().map(|trip| trip.backup.seconds));
-            all.push(compared(name, "s", &seconds, CHECKED, &rounds.folder_s)?.with_goal(TIME_AIM));
+            all.push(
+                compared(name, "s", &seconds, CHECKED_FOLDER_BASELINE, &rounds.folder_s)?.with_goal(TIME_AIM),
+            );
         }
     }
+
     if !large.ours.is_empty() && !small.ours.is_empty() {
         let both = Vec::from_iter(
             large.disk.iter().chain(&small.disk).map(|trip| trip.backup.peak_mib + trip.server_mib),
@@ -152,6 +168,7 @@ fn figures(large: &BackupRounds, small: &BackupRounds, blobs_mib: Option<f64>) -
             memory("backup_vault_rss", "rest-server", vault::MEMORY_MAX_MIB, |trip| trip.server_mib),
         ]);
     }
+
     if let Some(mib) = blobs_mib {
         let figure = Figure::new("vault_rss_many_blobs", "MiB", mib, vec![mib]);
         all.push(figure.with_goal(Bound::AtMost(vault::MEMORY_MAX_MIB)));
@@ -188,6 +205,7 @@ mod tests {
         let of = |name: &str| all.iter().find(|figure| figure.name == name).map(|f| (f.value, f.ratio()));
         assert_eq!(of("restore_fetcher_rss"), Some((40.0, Some(2.0))));
         assert_eq!([of("disk_small"), of("disk_rss")], [Some((60.0, Some(3.0))), Some((33.0, None))]);
+
         let large = figures(&rounds(1.0), &BackupRounds::default(), None).unwrap();
         assert_eq!(Vec::from_iter(large.iter().map(|figure| figure.name)), ["disk_large"]);
     }

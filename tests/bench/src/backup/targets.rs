@@ -17,7 +17,7 @@ use thermidor_model::name::HomeName;
 pub const REST_SERVER: &str = "restic to rest-server";
 const PASSWORD: &str = "of the bench";
 
-/// What one command took.
+/// The time and memory that one command took.
 #[derive(Debug, Clone, Copy)]
 pub struct StepCost {
     pub seconds: f64,
@@ -84,7 +84,8 @@ impl TripFolders<'_> {
         Ok(())
     }
 
-    /// A command under GNU time, which notes its processor time, and the peak memory of the largest of its processes.
+    /// Builds a command that runs under GNU time, which records its processor time and the peak memory of its largest
+    /// process.
     fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new("time");
         command.args(["--format=%M %U %S", "--output"]).arg(self.place.join("usage")).arg(program);
@@ -92,28 +93,28 @@ impl TripFolders<'_> {
         command
     }
 
-    /// Runs such a command and returns its output too. The time ends when the disk has all that it has written.
+    /// Runs a command from [`Self::command`], and returns its cost and output. The time includes a final flush.
     fn timed(&self, command: &mut Command) -> Result<(StepCost, String)> {
         files::flush(self.place)?;
         let begun = Instant::now();
-        let done = command.output().context("start GNU time")?;
+        let output = command.output().context("start GNU time")?;
         files::flush(self.place)?;
         let seconds = begun.elapsed().as_secs_f64();
-        ensure!(done.status.success(), "{command:?}: {}", String::from_utf8_lossy(&done.stderr));
+        ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
 
         let usage = std::fs::read_to_string(self.place.join("usage"))?;
         let numbers: Vec<f64> = usage.split_whitespace().map(str::parse).collect::<Result<_, _>>()?;
         let [kib, user_s, system_s] = numbers[..] else { bail!("GNU time has printed `{usage}`") };
         let cost = StepCost { seconds, cpu_s: user_s + system_s, peak_mib: kib / 1024.0 };
-        Ok((cost, String::from_utf8(done.stdout)?))
+        Ok((cost, String::from_utf8(output.stdout)?))
     }
 
-    /// A step of `home`.
+    /// Runs a step of the `home` module against a vault.
     pub fn home_step(&self, step: &str, vault: SocketAddr) -> Result<StepCost> {
         Ok(self.step_to(step, &vault.to_string())?.0)
     }
 
-    /// Also returns the peak memory of Thermidor's own process.
+    /// Runs a step of the `home` module. Returns its cost, and the peak memory of Thermidor's own process.
     fn step_to(&self, step: &str, to: &str) -> Result<(StepCost, f64)> {
         let is_restore = step == "restore";
         let files = if is_restore { self.restored() } else { self.source.to_owned() };
@@ -124,7 +125,7 @@ impl TripFolders<'_> {
         Ok((if is_restore { StepCost { peak_mib: own_mib, ..cost } } else { cost }, own_mib))
     }
 
-    /// Thermidor's own process is the server.
+    /// Makes a round trip to a disk, for which Thermidor's own process is the server.
     pub fn with_disk(&self) -> Result<RoundTrip> {
         let disk = std::path::absolute(self.place.join("disk"))?.display().to_string();
         self.step_to("init", &disk)?;
@@ -140,7 +141,7 @@ impl TripFolders<'_> {
         Ok(vault)
     }
 
-    /// The vault is left running with the backup.
+    /// Makes a round trip to a vault, which is left running with the backup.
     pub fn with_vault(&self) -> Result<(RoundTrip, Vault)> {
         let vault = self.new_vault()?;
         let backup = self.home_step("backup", vault.at)?;
@@ -156,7 +157,7 @@ impl TripFolders<'_> {
         Ok(backup.seconds + self.restic(&repository, &["check", "--read-data-subset=32M"])?.seconds)
     }
 
-    /// The server is left running with the backup.
+    /// Makes a round trip to a rest-server, which is left running with the backup.
     pub fn with_rest_server(&self, program: &Path) -> Result<(RoundTrip, RestServer)> {
         std::fs::create_dir(self.plain_repository())?;
         let server = self.start_rest_server(program)?;
@@ -201,7 +202,7 @@ impl TripFolders<'_> {
         self.plain_backup(repository)
     }
 
-    /// It has the host name of Thermidor's backups, so that restic takes one of those as its parent.
+    /// Backs up with the host name of Thermidor's backups, so that restic takes one of them as the parent.
     pub fn plain_backup(&self, repository: &str) -> Result<StepCost> {
         self.restic(repository, &["backup", "--host", BOB, "."])
     }

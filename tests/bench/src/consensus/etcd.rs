@@ -93,11 +93,11 @@ struct EndpointStatus {
     #[serde(rename = "Endpoint")]
     endpoint: String,
     #[serde(rename = "Status")]
-    status: StatusOf,
+    status: MemberStatus,
 }
 
 #[derive(Deserialize)]
-struct StatusOf {
+struct MemberStatus {
     header: Header,
     leader: u64,
     version: String,
@@ -117,11 +117,13 @@ impl Etcd {
             (0..MEMBERS).map(|_| Ok((free_port()?, free_port()?))).collect::<Result<_>>()?;
         let cluster: Vec<String> =
             ports.iter().enumerate().map(|(n, (_, peer))| format!("m{n}=https://{peer}")).collect();
+
         let start = |(n, (client, peer)): (usize, &(SocketAddr, SocketAddr))| -> Result<EtcdMember> {
             let process = start(dir, n, *client, *peer, &cluster.join(","), &tls)?;
             Ok(EtcdMember { client: *client, process })
         };
         let members = ports.iter().enumerate().map(start).collect::<Result<Vec<_>>>()?;
+
         let mut etcd = Self { members, tls };
         wait_for("etcd to be healthy", || {
             etcd.check_running()?;
@@ -130,7 +132,7 @@ impl Etcd {
         Ok(etcd)
     }
 
-    /// An error if a member has ended.
+    /// Fails if a member has ended.
     pub fn check_running(&mut self) -> Result<()> {
         self.members.iter_mut().try_for_each(|member| member.process.check_running())
     }
@@ -142,16 +144,18 @@ impl Etcd {
         command.env("ETCDCTL_API", "3").arg("--endpoints").arg(endpoints.join(","));
         command.arg("--cacert").arg(&self.tls.authority).arg("--cert").arg(&self.tls.certificate);
         command.arg("--key").arg(&self.tls.key).args(args);
-        let said = command.output().context("start etcdctl")?;
-        let text = String::from_utf8_lossy(&said.stderr).trim().to_owned();
-        ensure!(said.status.success(), "etcdctl {}: {text}", args.join(" "));
-        Ok(String::from_utf8_lossy(&said.stdout).into_owned())
+
+        let output = command.output().context("start etcdctl")?;
+        let text = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+        ensure!(output.status.success(), "etcdctl {}: {text}", args.join(" "));
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
     /// The client addresses of the leader and another member, and the version.
     fn roles(&self) -> Result<(SocketAddr, SocketAddr, String)> {
-        let said = self.control(&["endpoint", "status", "--write-out=json"])?;
-        let all: Vec<EndpointStatus> = serde_json::from_str(&said).context("read etcd's status")?;
+        let output = self.control(&["endpoint", "status", "--write-out=json"])?;
+        let all: Vec<EndpointStatus> = serde_json::from_str(&output).context("read etcd's status")?;
+
         let leads = |s: &&EndpointStatus| s.status.header.member_id == s.status.leader;
         let address = |s: &EndpointStatus| -> Result<SocketAddr> {
             s.endpoint.trim_start_matches("https://").parse().context("an endpoint's address")
@@ -214,6 +218,7 @@ fn start(
         ("peer-cert-file", path(&tls.certificate)),
         ("peer-key-file", path(&tls.key)),
     ];
+
     let args: Vec<String> = options.into_iter().map(|(name, value)| format!("--{name}={value}")).collect();
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     ChildProcess::start_peer("etcd", &args, &dir.join(format!("{name}.log")))

@@ -17,8 +17,8 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 /// How long one call may take.
-const CALL_MAX: Duration = Duration::from_secs(10);
-/// Size of the flow-control windows, bytes: large enough never to delay a call.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// The size of the flow-control windows in bytes, which is large enough never to delay a call.
 const WINDOW: u32 = 16 << 20;
 
 #[derive(Clone, PartialEq, Message)]
@@ -64,6 +64,7 @@ impl EtcdConnection {
         stream.set_nodelay(true)?;
         let name = ServerName::IpAddress(to.ip().into());
         let stream = TlsConnector::from(tls).connect(name, stream).await.context("TLS with etcd")?;
+
         let mut builder = h2::client::Builder::new();
         builder.initial_window_size(WINDOW).initial_connection_window_size(WINDOW);
         let (requests, connection) = builder.handshake(stream).await.context("HTTP/2 with etcd")?;
@@ -75,9 +76,9 @@ impl EtcdConnection {
         Ok(Self { requests, authority: to.to_string() })
     }
 
-    /// Sends a message, and reads the answer and the status in the trailers.
+    /// Sends a message, and reads the response and the status in the trailers.
     async fn call<A: Message + Default>(&self, method: &str, message: &impl Message) -> Result<A> {
-        timeout(CALL_MAX, self.call_unbounded(method, message))
+        timeout(CALL_TIMEOUT, self.call_unbounded(method, message))
             .await
             .context("etcd did not answer in time")?
     }
@@ -89,31 +90,35 @@ impl EtcdConnection {
             .header("content-type", "application/grpc")
             .header("te", "trailers")
             .body(())?;
+
         let mut ready = self.requests.clone().ready().await?;
         let (response, mut body) = ready.send_request(request, false)?;
         body.send_data(framed(message), true)?;
+
         let response = response.await?;
         ensure!(response.status().is_success(), "etcd answered {}", response.status());
-        let early = response.headers().get("grpc-status").cloned();
+        let header_status = response.headers().get("grpc-status").cloned();
+
         let mut body = response.into_body();
-        let mut answer = BytesMut::new();
+        let mut payload = BytesMut::new();
         while let Some(chunk) = body.data().await {
             let chunk = chunk?;
             body.flow_control().release_capacity(chunk.len())?;
-            answer.put_slice(&chunk);
+            payload.put_slice(&chunk);
         }
+
         let trailers = body.trailers().await?;
-        let told = |name: &str| trailers.as_ref().and_then(|t| t.get(name)).cloned();
-        let status = told("grpc-status").or(early).context("etcd gave no status")?;
-        ensure!(status == "0", "etcd refused: status {status:?}, {:?}", told("grpc-message"));
-        unframed(answer.freeze())
+        let trailer = |name: &str| trailers.as_ref().and_then(|t| t.get(name)).cloned();
+        let status = trailer("grpc-status").or(header_status).context("etcd gave no status")?;
+        ensure!(status == "0", "etcd refused: status {status:?}, {:?}", trailer("grpc-message"));
+        unframed(payload.freeze())
     }
 
     /// Reads a key's value, linearizably.
     pub async fn read(&self, key: &str) -> Result<Option<Bytes>> {
         let request = RangeRequest { key: Bytes::copy_from_slice(key.as_bytes()) };
         let response: RangeResponse = self.call("Range", &request).await?;
-        Ok(response.kvs.into_iter().next().map(|found| found.value))
+        Ok(response.kvs.into_iter().next().map(|entry| entry.value))
     }
 }
 
@@ -150,9 +155,11 @@ mod tests {
     fn messages_are_as_protocol_buffers_and_grpc_have_them() {
         let put = PutRequest { key: Bytes::from_static(b"k"), value: Bytes::from_static(b"vv") };
         assert_eq!(framed(&put), &b"\x00\x00\x00\x00\x07\x0a\x01k\x12\x02vv"[..]);
-        let answer = b"\x00\x00\x00\x00\x09\x12\x07\x0a\x01k\x2a\x02vv";
-        let read: RangeResponse = unframed(Bytes::from_static(answer)).unwrap();
+
+        let payload = b"\x00\x00\x00\x00\x09\x12\x07\x0a\x01k\x2a\x02vv";
+        let read: RangeResponse = unframed(Bytes::from_static(payload)).unwrap();
         assert_eq!(read.kvs[0].value, &b"vv"[..]);
+
         assert!(unframed::<PutResponse>(Bytes::from_static(b"\x00\x00\x00\x00\x09")).is_err());
         assert!(unframed::<PutResponse>(Bytes::from_static(b"\x01\x00\x00\x00\x00")).is_err());
     }

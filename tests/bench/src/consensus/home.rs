@@ -19,9 +19,9 @@ use thermidor_raft::{HomeClient, ProposeError};
 
 pub const MEMBERS: [&str; 3] = ["salon", "bureau", "ballon"];
 /// How long any step except a put may take.
-const PATIENCE: Duration = Duration::from_secs(30);
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long one put may take.
-const PUT_MAX: Duration = Duration::from_secs(10);
+const PUT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One member's folders, listener and daemon.
 #[derive(Debug)]
@@ -39,14 +39,18 @@ pub struct RaftHome {
     dir: PathBuf,
 }
 
-/// Calls `look` until it returns a value.
-pub fn wait_for<T>(what: &str, mut look: impl FnMut() -> Result<Option<T>>) -> Result<T> {
+/// Calls `poll` until it returns a value.
+pub fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Result<Option<T>>) -> Result<T> {
     let began = Instant::now();
     loop {
-        if let Some(found) = look()? {
-            return Ok(found);
+        if let Some(value) = poll()? {
+            return Ok(value);
         }
-        ensure!(began.elapsed() < PATIENCE, "after {} s still waiting for {what}", PATIENCE.as_secs());
+        ensure!(
+            began.elapsed() < STEP_TIMEOUT,
+            "after {} s still waiting for {what}",
+            STEP_TIMEOUT.as_secs()
+        );
         std::thread::sleep(Duration::from_millis(20));
     }
 }
@@ -59,11 +63,11 @@ impl RaftMember {
     }
 
     /// Runs a command on this member and returns its output.
-    fn types(&self, thermidor: &Path, args: &[&str]) -> Result<String> {
-        let said = self.command(thermidor).args(args).output().context("start thermidor")?;
-        let text = String::from_utf8_lossy(&said.stderr).trim().to_owned();
-        ensure!(said.status.success(), "`thermidor {}` on {}: {text}", args.join(" "), self.name);
-        Ok(String::from_utf8_lossy(&said.stdout).into_owned())
+    fn run_command(&self, thermidor: &Path, args: &[&str]) -> Result<String> {
+        let output = self.command(thermidor).args(args).output().context("start thermidor")?;
+        let text = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+        ensure!(output.status.success(), "`thermidor {}` on {}: {text}", args.join(" "), self.name);
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
     fn start(&mut self, thermidor: &Path, dir: &Path) -> Result<()> {
@@ -90,16 +94,20 @@ impl RaftHome {
         };
         let members = MEMBERS.into_iter().map(member).collect::<Result<Vec<_>>>()?;
         let mut home = Self { thermidor: thermidor.to_owned(), members, dir: dir.to_owned() };
+
+        // The first member founds the home.
         let listen = home.members[0].listen.to_string();
         let args = ["init", "bench", "--radiator", MEMBERS[0], "--listen", &listen];
-        home.members[0].types(thermidor, &args)?;
+        home.members[0].run_command(thermidor, &args)?;
         home.start(0)?;
         home.wait("a leader", |status| status.leader.is_some())?;
+
+        // The others join by invitation.
         for (index, name) in MEMBERS.into_iter().enumerate().skip(1) {
-            let token = home.members[0].types(thermidor, &["invite"])?;
+            let token = home.members[0].run_command(thermidor, &["invite"])?;
             let listen = home.members[index].listen.to_string();
             let args = ["join", token.trim(), "--radiator", name, "--listen", &listen];
-            home.members[index].types(thermidor, &args)?;
+            home.members[index].run_command(thermidor, &args)?;
             home.start(index)?;
         }
         home.wait("three voters", |status| status.voters() == MEMBERS.len())?;
@@ -115,8 +123,8 @@ impl RaftHome {
         let running = self.members.iter().find(|m| m.daemon.is_some()).context("no member runs")?;
         wait_for(what, || {
             // There is no status while the member starts or the home has no leader.
-            let said = running.types(&self.thermidor, &["status", "-o", "json"]).unwrap_or_default();
-            Ok(serde_json::from_str::<Status>(&said).ok().filter(&wanted))
+            let output = running.run_command(&self.thermidor, &["status", "-o", "json"]).unwrap_or_default();
+            Ok(serde_json::from_str::<Status>(&output).ok().filter(&wanted))
         })
     }
 
@@ -145,7 +153,7 @@ impl RaftHome {
         (0..count).map(open).collect()
     }
 
-    /// An error if a daemon has ended unexpectedly.
+    /// Fails if a daemon has ended unexpectedly.
     pub fn check_running(&mut self) -> Result<()> {
         self.members.iter_mut().filter_map(|m| m.daemon.as_mut()).try_for_each(ChildProcess::check_running)
     }
@@ -153,8 +161,8 @@ impl RaftHome {
     /// The state that a member has applied.
     fn state(&self, index: usize) -> Result<State> {
         let member = &self.members[index];
-        let asked = client::call(&member.paths, request::State);
-        asked.with_context(|| format!("ask {} for its state", member.name))
+        let response = client::call(&member.paths, request::State);
+        response.with_context(|| format!("ask {} for its state", member.name))
     }
 
     /// Waits until a member has applied all puts, and returns the keys with a different value.
@@ -162,14 +170,15 @@ impl RaftHome {
         let began = Instant::now();
         // A member that has just started does not answer yet.
         wait_for("its answer", || Ok(self.state(index).ok()))?;
+
         loop {
             let state = self.state(index)?;
             let differs = |(key, values): &(&String, &Vec<Value>)| {
-                let there = state.secrets.get(*key);
-                there.is_none_or(|sealed| values.iter().all(|value| sealed.bytes != value))
+                let stored = state.secrets.get(*key);
+                stored.is_none_or(|sealed| values.iter().all(|value| sealed.bytes != value))
             };
             let differing: Vec<String> = last.iter().filter(differs).map(|(key, _)| key.clone()).collect();
-            if differing.is_empty() || began.elapsed() > PATIENCE {
+            if differing.is_empty() || began.elapsed() > STEP_TIMEOUT {
                 return Ok(differing);
             }
             std::thread::sleep(Duration::from_millis(50));
@@ -186,7 +195,7 @@ impl HomeConnection {
     pub async fn propose(&self, key: String, value: &Value) -> Result<Outcome, ProposeError> {
         let sealed = Some(Sealed { nonce: [0; 12], bytes: value.to_vec(), key: 0 });
         let command = HomeCommand::SetSecret { name: key, sealed };
-        self.0.propose(command, tokio::time::Instant::now() + PUT_MAX).await
+        self.0.propose(command, tokio::time::Instant::now() + PUT_TIMEOUT).await
     }
 }
 

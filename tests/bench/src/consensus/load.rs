@@ -6,7 +6,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// A value's size, bytes.
+/// The size of a value.
 pub const VALUE_BYTES: usize = 256;
 
 /// Number of keys, shared by all callers. It is small on both sides, since a home's state is small by design.
@@ -36,7 +36,7 @@ pub trait StoreClient: Send + Sync + 'static {
 
 #[derive(Debug)]
 pub struct Measured {
-    /// How long each put took, ms.
+    /// How long each put took.
     pub latencies_ms: Vec<f64>,
     /// Puts answered per second.
     pub per_second: f64,
@@ -62,24 +62,32 @@ pub async fn run<D: StoreClient>(
             tokio::spawn(call(connection, caller, first, begin, end))
         })
         .collect();
+
     let mut measured = Measured { latencies_ms: Vec::new(), per_second: 0.0, last: LastValues::new() };
     for task in tasks {
-        let (latencies, key, last) = task.await??;
-        measured.latencies_ms.extend(latencies);
+        let CallerResult { latencies_ms, key, last } = task.await??;
+        measured.latencies_ms.extend(latencies_ms);
         measured.last.entry(key).or_default().push(last);
     }
     measured.per_second = measured.latencies_ms.len() as f64 / time.as_secs_f64();
     Ok(measured)
 }
 
-/// One caller. A put counts if it was acknowledged within the time.
+struct CallerResult {
+    latencies_ms: Vec<f64>,
+    key: String,
+    /// The last value that was acknowledged.
+    last: Value,
+}
+
+/// Runs one caller. A put counts if it was acknowledged between `begin` and `end`.
 async fn call<D: StoreClient>(
     connection: Arc<D>,
     caller: usize,
     first: u64,
     begin: Instant,
     end: Instant,
-) -> Result<(Vec<f64>, String, Value)> {
+) -> Result<CallerResult> {
     let key = format!("bench/{}", caller % KEYS);
     let mut latencies = Vec::new();
     let mut number = first + ((caller as u64) << 32);
@@ -88,11 +96,12 @@ async fn call<D: StoreClient>(
         let value = value(number);
         connection.put(key.clone(), value).await?;
         let answered = Instant::now();
+
         if answered >= begin && answered < end {
             latencies.push(answered.duration_since(sent).as_secs_f64() * 1000.0);
         }
         if answered >= end {
-            return Ok((latencies, key, value));
+            return Ok(CallerResult { latencies_ms: latencies, key, last: value });
         }
         number += 1;
     }
@@ -104,9 +113,9 @@ mod tests {
     use std::sync::Mutex;
 
     #[derive(Default)]
-    struct Shelf(Mutex<BTreeMap<String, Value>>);
+    struct MemoryStore(Mutex<BTreeMap<String, Value>>);
 
-    impl StoreClient for Shelf {
+    impl StoreClient for MemoryStore {
         async fn put(&self, key: String, value: Value) -> Result<()> {
             tokio::time::sleep(Duration::from_millis(1)).await;
             ensure!(value[0] != 0xff, "full");
@@ -117,19 +126,21 @@ mod tests {
 
     #[tokio::test]
     async fn the_last_value_answered_of_each_caller_is_what_is_there() {
-        let shelf = Arc::new(Shelf::default());
+        let store = Arc::new(MemoryStore::default());
         let warm_up = Duration::from_millis(5);
         let mut time = Duration::from_millis(50);
+
         // On a busy machine, a short run may end before the first answer.
         let measured = loop {
-            let measured = run(&[shelf.clone(), shelf.clone()], 3, 7, warm_up, time).await.unwrap();
+            let measured = run(&[store.clone(), store.clone()], 3, 7, warm_up, time).await.unwrap();
             if !measured.latencies_ms.is_empty() || time > Duration::from_secs(10) {
                 break measured;
             }
             time *= 4;
         };
+
         assert_eq!(measured.last.len(), 3);
-        for (key, value) in &*shelf.0.lock().unwrap() {
+        for (key, value) in &*store.0.lock().unwrap() {
             assert_eq!(measured.last[key], [*value]);
         }
         assert!(!measured.latencies_ms.is_empty() && measured.per_second > 0.0);
@@ -137,22 +148,23 @@ mod tests {
 
     #[tokio::test]
     async fn what_is_read_back_of_a_shared_key_is_the_last_of_one_of_its_callers() {
-        let shelf = Arc::new(Shelf::default());
+        let store = Arc::new(MemoryStore::default());
         let callers = KEYS * 2 + 1;
         let measured =
-            run(std::slice::from_ref(&shelf), callers, 0, Duration::ZERO, Duration::from_millis(20)).await;
+            run(std::slice::from_ref(&store), callers, 0, Duration::ZERO, Duration::from_millis(20)).await;
+
         let last = measured.unwrap().last;
         assert_eq!((last.len(), last["bench/0"].len(), last["bench/1"].len()), (KEYS, 3, 2));
-        for (key, value) in &*shelf.0.lock().unwrap() {
+        for (key, value) in &*store.0.lock().unwrap() {
             assert!(last[key].contains(value), "{key}");
         }
     }
 
     #[tokio::test]
     async fn a_put_that_fails_fails_the_run() {
-        let shelf = Arc::new(Shelf::default());
+        let store = Arc::new(MemoryStore::default());
         let first = 0xff << 56;
-        assert!(run(&[shelf], 1, first, Duration::ZERO, Duration::from_millis(5)).await.is_err());
+        assert!(run(&[store], 1, first, Duration::ZERO, Duration::from_millis(5)).await.is_err());
     }
 
     #[test]

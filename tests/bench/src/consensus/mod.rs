@@ -40,10 +40,11 @@ const LOADS: [(usize, &str); 4] = [
 const ROUNDS: usize = 5;
 /// The most connections that callers share; the same for both sides.
 const CONNECTIONS_MAX: usize = 10;
+
 /// How long a load runs before it is measured.
 const WARM_UP: Duration = Duration::from_millis(1000);
 /// How long a load is measured.
-const TIME: Duration = Duration::from_secs(4);
+const LOAD_DURATION: Duration = Duration::from_secs(4);
 
 /// Both sides' measurements of one load, one for each round.
 #[derive(Default)]
@@ -52,15 +53,16 @@ struct Rounds {
     theirs: Vec<Measured>,
 }
 
-fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
-    let dir = tempfile::tempdir_in(&ground.scratch).context("make a folder")?;
+fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
+    let dir = tempfile::tempdir_in(&environment.scratch).context("make a folder")?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let mut home = RaftHome::form(&ground.thermidor, dir.path())?;
+    let mut home = RaftHome::form(&environment.thermidor, dir.path())?;
     let mut etcd = Etcd::start(&dir.path().join("etcd"))?;
     let version = etcd.version()?;
     ensure!(version.starts_with("3.4."), "the anchor is etcd 3.4, and this is {version}");
+
     let rounds = thermidor_tests::setting("THERMIDOR_BENCH_ROUNDS", ROUNDS)?;
-    ground.log(format!("a home of three and etcd {version} of three; {rounds} rounds"));
+    environment.log(format!("a home of three and etcd {version} of three; {rounds} rounds"));
     let mut all: [Rounds; 4] = Default::default();
     for round in 0..rounds {
         for ((callers, _), both) in LOADS.into_iter().zip(&mut all) {
@@ -75,7 +77,8 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
                 let theirs = run_theirs()?;
                 (run_ours()?, theirs)
             };
-            ground.log(format!(
+
+            environment.log(format!(
                 "round {}, {callers:>4} callers: {:>6.0} puts/s, etcd {:>6.0}; p50 {:>6.2} ms, etcd {:>6.2}",
                 round + 1,
                 ours.per_second,
@@ -87,7 +90,8 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
             both.theirs.push(theirs);
         }
     }
-    let lost = runtime.block_on(losses::kill_the_leader(ground, &mut home))?;
+
+    let lost = runtime.block_on(losses::kill_the_leader(environment, &mut home))?;
     ensure!(lost.is_empty(), "{} acknowledged puts are lost, such as {:?}", lost.len(), lost[0]);
     Ok(figures(&all))
 }
@@ -95,8 +99,9 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
 /// Runs one load on the home, and reads the values from both followers.
 async fn in_home(home: &mut RaftHome, callers: usize, connections: usize, first: u64) -> Result<Measured> {
     let clients = home.connect(connections)?;
-    let measured = load::run(&clients, callers, first, WARM_UP, TIME).await?;
+    let measured = load::run(&clients, callers, first, WARM_UP, LOAD_DURATION).await?;
     home.check_running()?;
+
     let leader = home.leader()?;
     for index in (0..home::MEMBERS.len()).filter(|index| *index != leader) {
         let differing = home.differing(index, &measured.last)?;
@@ -108,8 +113,9 @@ async fn in_home(home: &mut RaftHome, callers: usize, connections: usize, first:
 /// Runs one load on etcd, and reads the values from a follower.
 async fn in_etcd(etcd: &mut Etcd, callers: usize, connections: usize, first: u64) -> Result<Measured> {
     let clients = etcd.connect(connections).await?;
-    let measured = load::run(&clients, callers, first, WARM_UP, TIME).await?;
+    let measured = load::run(&clients, callers, first, WARM_UP, LOAD_DURATION).await?;
     etcd.check_running()?;
+
     let other = etcd.connect_to_follower().await?;
     for (key, values) in &measured.last {
         let read = other.read(key).await?.with_context(|| format!("not in etcd: {key}"))?;
@@ -130,6 +136,7 @@ fn figures(all: &[Rounds; 4]) -> Vec<Figure> {
             .with_baseline(ANCHOR, quantile(&theirs, 0.5), theirs)
             .with_goal(Bound::RatioAtMost(1.0))
     };
+
     let rate = |side: &[Measured]| side.iter().map(|measured| measured.per_second).collect::<Vec<f64>>();
     let throughput = LOADS.iter().zip(all).map(|((callers, name), both)| {
         let ours = rate(&both.ours);
@@ -141,6 +148,7 @@ fn figures(all: &[Rounds; 4]) -> Vec<Figure> {
         );
         if *callers >= 100 { figure.with_goal(Bound::RatioAtLeast(3.0)) } else { figure }
     });
+
     [latency("put_latency_p50", 0.5), latency("put_latency_p99", 0.99)]
         .into_iter()
         .chain(throughput)

@@ -10,25 +10,27 @@ use thermidor_lab::client::line_protocol::Lines;
 use thermidor_tests::homes::three_radiators::SERVICE;
 
 /// How long the client has been connected before the power cut.
-const CONNECTED: Duration = Duration::from_secs(2);
+const CONNECTED_DURATION: Duration = Duration::from_secs(2);
 
-/// Timed from the power cut until a client that only listens is reset.
+/// Measures the time from the power cut until a client that only listens is reset.
 pub fn idle_client_reset(home: &EventHome) -> Result<f64> {
     let holder = holder(home)?;
     let to = home.record.service_address().parse()?;
     let mut client = home.record.home.lab.as_client(|| Lines::greeted_listener(to))??;
-    std::thread::sleep(CONNECTED);
+    std::thread::sleep(CONNECTED_DURATION);
+
     let began = Instant::now();
     holder.power_off()?;
     let end = client.read_line();
     let seconds = began.elapsed().as_secs_f64();
+
     holder.power_on()?;
     holder.engine_ready()?;
     ensure!(end.as_ref().is_err_and(|e| e.kind() == ErrorKind::ConnectionReset), "it was not reset: {end:?}");
     Ok(seconds)
 }
 
-/// Timed from when the ingress is stopped by a signal until a client is greeted through the next one.
+/// Measures the time from stopping the ingress with a signal until a client is greeted through the next ingress.
 pub fn ingress_hangs(home: &EventHome) -> Result<f64> {
     let holder = holder(home)?;
     let began = Instant::now();

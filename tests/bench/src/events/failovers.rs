@@ -13,8 +13,8 @@ use thermidor_model::State;
 use thermidor_planner::placement::START_GRACE_MS;
 use thermidor_tests::homes::three_radiators::SERVICE;
 
-/// Pause between two writes to a full disk.
-const WRITE_PAUSE: Duration = Duration::from_millis(200);
+/// The delay between two writes to a full disk.
+const WRITE_DELAY: Duration = Duration::from_millis(200);
 
 pub fn cable_pulled(home: &EventHome) -> Result<f64> {
     let active = settled_active(home)?;
@@ -49,7 +49,7 @@ pub fn engine_stopped(home: &EventHome) -> Result<f64> {
     Ok(seconds)
 }
 
-/// As after `systemctl stop`.
+/// Stops a unit of the active radiator, as `systemctl stop` would.
 fn unit_away(home: &EventHome, name: &str) -> Result<f64> {
     let active = settled_active(home)?;
     let began = Instant::now();
@@ -69,7 +69,7 @@ pub fn engine_hangs(home: &EventHome) -> Result<f64> {
     Ok(seconds)
 }
 
-/// Timed from `thermidor move`.
+/// Measures from `thermidor move` on, while the volume's folder is held open.
 pub fn file_open(home: &EventHome) -> Result<f64> {
     let folder = settled_active(home)?.paths()?.volume(SERVICE).join("mnt");
     let _open = File::open(folder).context("open the volume's folder")?;
@@ -78,11 +78,12 @@ pub fn file_open(home: &EventHome) -> Result<f64> {
     seconds_until_served_elsewhere(home, began)
 }
 
-/// Timed from when the disk is full and the service begins to write.
+/// Measures from when the disk is full and the service begins to write.
 pub fn disk_full(home: &EventHome) -> Result<f64> {
     let active = settled_active(home)?;
     active.fill_disk()?;
     ensure!(!has_other_active(home)?, "the service moved while the disk was being filled");
+
     let began = Instant::now();
     let is_over = AtomicBool::new(false);
     let seconds = std::thread::scope(|scope| {
@@ -91,6 +92,7 @@ pub fn disk_full(home: &EventHome) -> Result<f64> {
         is_over.store(true, Ordering::Relaxed);
         writer.join().map_err(|_| anyhow!("the writer panicked"))?.and(seconds)
     })?;
+
     active.free_disk()?;
     home.record.wait_until_healed()?;
     // Otherwise the next run would write to blocks that the images have already.
@@ -108,7 +110,7 @@ fn write_to_full_disk(radiator: &Radiator, is_over: &AtomicBool) -> Result<()> {
     while !is_over.load(Ordering::Relaxed) {
         radiator.run("sh", &["-c", &write])?;
         radiator.fill_disk()?;
-        std::thread::sleep(WRITE_PAUSE);
+        std::thread::sleep(WRITE_DELAY);
     }
     Ok(())
 }
@@ -125,7 +127,8 @@ fn settled_active(home: &EventHome) -> Result<&Radiator> {
     Ok(active)
 }
 
-/// Another radiator becomes active only when the old one can't serve any more, so a later greeting is the new one's.
+/// Another radiator becomes active only when the old one can't serve any more, so a later greeting comes from the new
+/// radiator.
 fn seconds_until_served_elsewhere(home: &EventHome, began: Instant) -> Result<f64> {
     seconds_until(began, "another radiator to become active", || has_other_active(home))?;
     home.seconds_until_greeted(began)
@@ -138,7 +141,7 @@ fn has_other_active(home: &EventHome) -> Result<bool> {
     Ok(active.is_some_and(|node| state.name_of(node) != old))
 }
 
-/// Unlike the status, this does not wait for a leader that may be cut off.
+/// Reads the third radiator's state. Unlike the status, this does not wait for a leader that may be cut off.
 fn state(home: &EventHome) -> Result<State> {
     Ok(client::call(&home.third()?.paths()?, request::State)?)
 }

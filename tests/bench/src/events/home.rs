@@ -11,12 +11,12 @@ use thermidor_lab::client::line_protocol::Lines;
 use thermidor_lab::home::Status;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE, is_healed};
 
-/// Time between two looks.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long anything may take; the slowest events take a minute.
-const WAIT_MAX: Duration = Duration::from_secs(90);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long a client waits for its connection, and for the greeting, before it tries again.
-const ATTEMPT_MAX: Duration = Duration::from_millis(100);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(100);
+
 /// A smaller disk would have room for four times as many files, which take long to create.
 const DISK_MIB: u64 = 512;
 
@@ -24,9 +24,9 @@ const DISK_MIB: u64 = 512;
 /// which has neither role.
 pub struct EventHome {
     pub record: RecordHome,
-    /// It runs the service.
+    /// The radiator that runs the service.
     active: String,
-    /// It neither runs the service nor leads.
+    /// The radiator that neither runs the service nor leads.
     standby: String,
 }
 
@@ -40,16 +40,18 @@ impl EventHome {
         Ok(home)
     }
 
-    /// Waits until the home is whole and reports no trouble, and notes the roles.
+    /// Waits until the home is whole and reports no problem, and records the roles.
     pub fn prepare_for_event(&mut self) -> Result<()> {
         let began = Instant::now();
         self.seconds_until_greeted(began)?;
         let is_calm = |s: &Status| s.radiators.iter().all(|member| member.troubles.is_empty());
         let status = self.wait("a healthy home", |s| is_whole_since(s, began) && is_calm(s))?;
+
         let active = status.runs_on(SERVICE).context("the service runs")?;
         let is_idle = |name: &&str| *name != active && status.leader.as_deref() != Some(*name);
         let standby = RADIATORS.into_iter().find(is_idle).context("a standby")?;
-        (self.active, self.standby) = (active.to_owned(), standby.to_owned());
+        self.active = active.to_owned();
+        self.standby = standby.to_owned();
         self.record.run_commands_away_from(&[active, standby])
     }
 
@@ -68,7 +70,7 @@ impl EventHome {
 
     /// Waits for a status in a step that is not measured.
     pub fn wait(&self, what: &str, wanted: impl Fn(&Status) -> bool) -> Result<Status> {
-        self.record.home.wait(WAIT_MAX.as_secs(), what, wanted)
+        self.record.home.wait(WAIT_TIMEOUT.as_secs(), what, wanted)
     }
 
     /// The time from `began` until the status meets a condition; the error contains the last status.
@@ -97,12 +99,16 @@ impl EventHome {
 /// The time from `began` until `is_done` returns true.
 pub fn seconds_until(began: Instant, what: &str, mut is_done: impl FnMut() -> Result<bool>) -> Result<f64> {
     loop {
-        let looked = Instant::now();
+        let polled = Instant::now();
         if is_done()? {
             return Ok(began.elapsed().as_secs_f64());
         }
-        ensure!(began.elapsed() < WAIT_MAX, "after {} s still waiting for {what}", WAIT_MAX.as_secs());
-        std::thread::sleep(LOOK_EVERY.saturating_sub(looked.elapsed()));
+        ensure!(
+            began.elapsed() < WAIT_TIMEOUT,
+            "after {} s still waiting for {what}",
+            WAIT_TIMEOUT.as_secs()
+        );
+        std::thread::sleep(POLL_INTERVAL.saturating_sub(polled.elapsed()));
     }
 }
 
@@ -123,7 +129,7 @@ pub fn run_in_volume(radiator: &Radiator, volume: &str, line: &str) -> Result<()
 }
 
 fn greeting(to: SocketAddr) -> io::Result<String> {
-    let stream = TcpStream::connect_timeout(&to, ATTEMPT_MAX)?;
-    stream.set_read_timeout(Some(ATTEMPT_MAX))?;
+    let stream = TcpStream::connect_timeout(&to, ATTEMPT_TIMEOUT)?;
+    stream.set_read_timeout(Some(ATTEMPT_TIMEOUT))?;
     Lines::new(stream).read_line()
 }

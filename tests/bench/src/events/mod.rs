@@ -21,11 +21,11 @@ pub const GROUP: Group = Group {
     run: measure,
 };
 
-/// Causes an event and ends it. Returns the measured time, s.
+/// Causes an event and ends it. Returns the measured time in seconds.
 type Measurement = fn(&EventHome) -> Result<f64>;
 
 struct Event {
-    /// Also the name of its figure.
+    /// The name of the event and of its figure.
     name: &'static str,
     runs: usize,
     /// Whether the home is healthy again afterwards. If not, the next run gets a new one.
@@ -38,7 +38,7 @@ impl Event {
         Self { name, runs: 3, heals: true, measure }
     }
 
-    /// One that takes ten seconds or more.
+    /// An event that takes ten seconds or more, and so runs only once.
     const fn slow(name: &'static str, measure: Measurement) -> Self {
         Self { name, runs: 1, heals: true, measure }
     }
@@ -69,7 +69,7 @@ const EVENTS: &[Event] = &[
     Event::quick("guard_killed", repairs::guard_killed),
     Event::quick("service_renamed", repairs::service_renamed),
     Event::quick("majority_lost", losses::majority_lost),
-    // Once, because each further run would have to form a home.
+    // This event runs once, because each further run would have to form a home.
     Event { name: "radiator_stolen", runs: 1, heals: false, measure: losses::radiator_stolen },
 ];
 
@@ -84,20 +84,21 @@ const FIGURES: [&str; EVENTS.len()] = {
 };
 
 /// An event that fails has no figure, which fails the group after the others were stored.
-fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     let wanted = GROUP.wanted_figures()?;
     let mut healthy = None;
     let mut figures = Vec::new();
     let mut failures = Vec::new();
     for event in EVENTS.iter().filter(|event| wanted.contains(&event.name)) {
-        match repeat(event, &mut healthy, ground) {
+        match repeat(event, &mut healthy, environment) {
             Ok(samples) => figures.push(Figure::new(event.name, "s", quantile(&samples, 0.5), samples)),
             Err(error) => {
-                ground.log(format!("{} failed: {error}", event.name));
+                environment.log(format!("{} failed: {error}", event.name));
                 failures.push(error.context(event.name));
             }
         }
     }
+
     for failure in failures {
         eprintln!("{failure:#}");
     }
@@ -105,13 +106,18 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
 }
 
 /// The times of all runs of an event. Each run takes the `healthy` home, and puts it back only if it has healed.
-fn repeat(event: &Event, healthy: &mut Option<EventHome>, ground: &BenchEnvironment) -> Result<Vec<f64>> {
+fn repeat(
+    event: &Event,
+    healthy: &mut Option<EventHome>,
+    environment: &BenchEnvironment,
+) -> Result<Vec<f64>> {
     let mut samples = Vec::new();
     for run in 1..=event.runs {
         let mut home = healthy.take().map_or_else(EventHome::form, Ok).context("form a home")?;
         let seconds = (event.measure)(&home)?;
-        ground.log(format!("{}, run {run} of {}: {seconds:.2} s", event.name, event.runs));
+        environment.log(format!("{}, run {run} of {}: {seconds:.2} s", event.name, event.runs));
         samples.push(seconds);
+
         if event.heals {
             home.prepare_for_event().context("the home did not heal afterwards")?;
             *healthy = Some(home);

@@ -12,12 +12,13 @@ use thermidor_lab::switch::PREFIX;
 use thermidor_machine::guard::{Call, GuardClient, GuardReply};
 use thermidor_tests::homes::three_radiators::SERVICE;
 
-/// The daemon starts without an address. Timed from when the radiator gets it.
+/// Starts the daemon without an address, and measures from when the radiator gets the address.
 pub fn address_late(home: &EventHome) -> Result<f64> {
     let radiator = home.standby()?;
     let address = format!("{}/{PREFIX}", radiator.address());
     radiator.run("ip", &["addr", "del", &address, "dev", "eth0"])?;
     kill_and_wait_for_start(radiator, "run")?;
+
     seconds_until(Instant::now(), "the daemon to miss its address", || {
         let status = home.record.home.status_on(radiator.name())?;
         Ok(status.is_some_and(|s| s.warnings.iter().any(|text| text.contains("waits for its address"))))
@@ -25,6 +26,7 @@ pub fn address_late(home: &EventHome) -> Result<f64> {
     home.wait("its silence", |s| {
         s.member(radiator.name()).is_some_and(|m| m.state == RadiatorState::Silent)
     })?;
+
     let began = Instant::now();
     radiator.run("ip", &["addr", "add", &address, "dev", "eth0"])?;
     home.seconds_until_status(began, "the home to be whole", |s| is_whole_since(s, began))
@@ -55,6 +57,7 @@ fn renumber(
     for radiator in radiators {
         radiator.change_address(old(radiator), new(radiator))?;
     }
+
     let is_known = |status: &Status, radiator: &Radiator| {
         let known = status.member(radiator.name()).and_then(|member| member.address.as_ref());
         known.is_some_and(|known| known.starts_with(&format!("{}:", new(radiator))))
@@ -65,7 +68,7 @@ fn renumber(
     home.seconds_until_greeted(began)
 }
 
-/// Timed until the active's next daemon answers with a status from the leader.
+/// Measures until the active's next daemon responds with a status from the leader.
 pub fn daemon_killed(home: &EventHome) -> Result<f64> {
     let radiator = home.active()?;
     let began = Instant::now();
@@ -75,22 +78,24 @@ pub fn daemon_killed(home: &EventHome) -> Result<f64> {
     })
 }
 
-/// Timed until the active's next guard has the service's lease and an answer from the leader.
+/// Measures until the active's next guard has the service's lease and a response from the leader.
 pub fn guard_killed(home: &EventHome) -> Result<f64> {
     let radiator = home.active()?;
     let run = radiator.paths()?.run;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+
     let began = Instant::now();
     kill_and_wait_for_start(radiator, "guard")?;
     seconds_until(began, "the next guard to hold the lease", || Ok(runtime.block_on(guard_holds_lease(&run))))
 }
 
-/// Timed from `thermidor apply` until the service runs under its new name and greets a client.
+/// Measures from `thermidor apply` until the service runs under its new name and greets a client.
 pub fn service_renamed(home: &EventHome) -> Result<f64> {
     let began = Instant::now();
     home.record.declare_changed(&format!("services:\n  {SERVICE}:"), "services:\n  diary:")?;
     home.seconds_until_status(began, "the service under its new name", |s| s.runs_on("diary").is_some())?;
     let seconds = home.seconds_until_greeted(began)?;
+
     home.record.declare("")?;
     home.wait("its old name", |s| s.runs_on(SERVICE).is_some() && s.service("diary").is_none())?;
     Ok(seconds)

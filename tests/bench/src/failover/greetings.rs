@@ -13,13 +13,13 @@ use thermidor_lab::client::connect_probe::{ConnectReport, run_with_progress};
 use thermidor_lab::command::until;
 
 /// After so long a client repeats an unanswered SYN for the first time.
-const SYN_AGAIN: Duration = Duration::from_secs(1);
+const SYN_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// So many greetings show that a service answers.
 const GREETINGS: u64 = 10;
-/// How long they may take.
-const PATIENCE: Duration = Duration::from_secs(120);
+/// How long those greetings may take.
+const GREETINGS_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A time between two greetings, Unix ms.
+/// A period between two greetings, in milliseconds of Unix time.
 #[derive(Debug, Clone, Copy)]
 pub struct Gap {
     pub from_ms: i64,
@@ -34,21 +34,22 @@ impl Gap {
     }
 }
 
-/// It stops when this is dropped.
+/// A client that keeps connecting until it is dropped.
 pub struct GreetedClient {
     report: Arc<Mutex<ConnectReport>>,
     stop: Stop,
 }
 
 impl GreetedClient {
-    /// Starts it on the client's machine, and waits until it is greeted.
-    pub fn start(lab: &Lab, to: SocketAddr, every: Duration) -> Result<Self> {
+    /// Starts the client on the client's machine, and waits until it is greeted.
+    pub fn start(lab: &Lab, to: SocketAddr, interval: Duration) -> Result<Self> {
         let client = Self { report: Arc::default(), stop: Stop::default() };
         let report = client.report.clone();
         let stop = client.stop.clone();
         let connect = move || {
-            run_with_progress(to, every, Duration::MAX, &stop, |now| report.lock().clone_from(now));
+            run_with_progress(to, interval, Duration::MAX, &stop, |now| report.lock().clone_from(now));
         };
+
         // A thread is in the network of the one that starts it.
         lab.as_client(|| drop(std::thread::spawn(connect)))?;
         client.wait_for_greetings()?;
@@ -57,8 +58,10 @@ impl GreetedClient {
 
     /// Waits until it is greeted again, and returns the longest time without a greeting.
     pub fn longest_gap(self) -> Result<Gap> {
-        // The pauses between SYNs at most double.
-        std::thread::sleep(SYN_AGAIN + Duration::from_millis(self.wait_for_greetings()?.longest_gap_ms));
+        // The delays between SYNs at most double.
+        std::thread::sleep(
+            SYN_RETRY_DELAY + Duration::from_millis(self.wait_for_greetings()?.longest_gap_ms),
+        );
         let ConnectReport { longest_wait_ms, longest_gap_ms, longest_gap_end_ms: until_ms, .. } =
             self.wait_for_greetings()?;
         Ok(Gap {
@@ -74,7 +77,7 @@ impl GreetedClient {
             let report = self.report.lock();
             Ok((report.greeted >= wanted).then(|| report.clone()))
         };
-        Ok(until(PATIENCE, "the service's greetings", greeted)?)
+        Ok(until(GREETINGS_TIMEOUT, "the service's greetings", greeted)?)
     }
 }
 

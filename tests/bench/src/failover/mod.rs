@@ -13,7 +13,7 @@ use super::{BenchEnvironment, Group};
 use anyhow::{Context, Result, ensure};
 use greetings::Gap;
 use plain_container::start_and_stop;
-use plugs::{GREETER, PowerCutHome, Probed, RECORD, Victim};
+use plugs::{GREETER, PowerCutHome, ProbedService, RECORD, Victim};
 use thermidor_tests::setting;
 
 pub const GROUP: Group = Group {
@@ -42,19 +42,20 @@ pub const GROUP: Group = Group {
 /// Power cuts, half of them of the leader; `THERMIDOR_BENCH_RUNS` overrides it.
 const RUNS: usize = 20;
 /// The most runs for the loss of a standby.
-const FEW_RUNS: usize = 6;
+const STANDBY_RUNS_MAX: usize = 6;
 
-const SERVICES: [Probed; 2] = [GREETER, RECORD];
+const SERVICES: [ProbedService; 2] = [GREETER, RECORD];
 const KINDS: [Victim; 2] = [Victim::Active, Victim::ActiveAndLeader];
 
-fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     let wanted = GROUP.wanted_figures()?;
     let wants = |beginning: &str| wanted.iter().any(|name| name.starts_with(beginning));
     let runs = setting("THERMIDOR_BENCH_RUNS", RUNS)?;
     ensure!(runs >= KINDS.len(), "THERMIDOR_BENCH_RUNS must be at least {}", KINDS.len());
+
     let mut figures = Vec::new();
     if wants("takeover") {
-        let (own, earlier) = ground.beside_release(|ground| takeovers(ground, runs))?;
+        let (own, earlier) = environment.beside_release(|environment| takeovers(environment, runs))?;
         let mut earlier = earlier.into_iter().flatten();
         figures.extend(own.into_iter().map(|figure| match earlier.next() {
             Some(peer) => figure.with_baseline("the earlier release", peer.value, peer.samples),
@@ -62,52 +63,58 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
         }));
     }
     if wants("standby") {
-        let mut home = PowerCutHome::form(ground, "bench-standby", &SERVICES)?;
-        figures.push(standby_losses(ground, &mut home, runs.min(FEW_RUNS))?);
+        let mut home = PowerCutHome::form(environment, "bench-standby", &SERVICES)?;
+        figures.push(standby_losses(environment, &mut home, runs.min(STANDBY_RUNS_MAX))?);
     }
     if wants("beyond") || wants("move") {
-        let mut home = PowerCutHome::form(ground, "bench-alone", &[GREETER])?;
+        let mut home = PowerCutHome::form(environment, "bench-alone", &[GREETER])?;
         if wants("beyond") {
-            figures.push(beyond_lease(ground, &mut home)?);
+            figures.push(beyond_lease(environment, &mut home)?);
         }
         if wants("move") {
             figures.push(moves(&home)?);
         }
     }
     if wants("mail") {
-        figures.extend(mail_moves::measure(ground)?);
+        figures.extend(mail_moves::measure(environment)?);
     }
+
     figures.retain(|figure| wanted.contains(&figure.name));
     Ok(figures)
 }
 
-fn middle(name: &'static str, samples: &[f64]) -> Figure {
+fn median_figure(name: &'static str, samples: &[f64]) -> Figure {
     Figure::new(name, "s", quantile(samples, 0.5), samples.to_vec())
 }
 
-fn most(name: &'static str, samples: &[f64]) -> Figure {
+fn max_figure(name: &'static str, samples: &[f64]) -> Figure {
     Figure::new(name, "s", quantile(samples, 1.0), samples.to_vec())
 }
 
-fn takeovers(ground: &BenchEnvironment, runs: usize) -> Result<Vec<Figure>> {
-    let mut home = PowerCutHome::form(ground, "bench-takeover", &SERVICES)?;
-    let cuts = cut_power(ground, &mut home, &SERVICES, runs)?;
+fn takeovers(environment: &BenchEnvironment, runs: usize) -> Result<Vec<Figure>> {
+    let mut home = PowerCutHome::form(environment, "bench-takeover", &SERVICES)?;
+    let cuts = cut_power(environment, &mut home, &SERVICES, runs)?;
+
     let mut figures = Vec::new();
     let names = [("takeover_p50", "takeover_max"), ("takeover_leader_p50", "takeover_leader_max")];
     for (kind, (p50, max)) in KINDS.into_iter().zip(names) {
         let times = seconds(&cuts, 0, &[kind]);
-        figures.push(middle(p50, &times).with_goal(Bound::AtMost(1.4)).with_requirement(Bound::AtMost(2.0)));
-        figures.push(most(max, &times).with_goal(Bound::AtMost(2.0)).with_requirement(Bound::AtMost(3.5)));
+        figures.push(
+            median_figure(p50, &times).with_goal(Bound::AtMost(1.4)).with_requirement(Bound::AtMost(2.0)),
+        );
+        figures
+            .push(max_figure(max, &times).with_goal(Bound::AtMost(2.0)).with_requirement(Bound::AtMost(3.5)));
     }
+
     let times = seconds(&cuts, 1, &KINDS);
-    figures.push(middle("takeover_volume_p50", &times).with_goal(Bound::AtMost(1.4)));
-    figures.push(most("takeover_volume_max", &times).with_goal(Bound::AtMost(2.0)));
+    figures.push(median_figure("takeover_volume_p50", &times).with_goal(Bound::AtMost(1.4)));
+    figures.push(max_figure("takeover_volume_max", &times).with_goal(Bound::AtMost(2.0)));
     Ok(figures)
 }
 
 struct PowerCut {
     kind: Victim,
-    /// One for each service of the home.
+    /// The gap of each service of the home.
     gaps: Vec<Gap>,
 }
 
@@ -123,36 +130,37 @@ fn seconds(cuts: &[PowerCut], service: usize, kinds: &[Victim]) -> Vec<f64> {
 /// Cuts the power of the active radiator, as often while it leads as while it does not, and prints the profile. The
 /// services are moved only if the last failover has left them on a radiator of a kind that has had all its cuts.
 fn cut_power(
-    ground: &BenchEnvironment,
+    environment: &BenchEnvironment,
     home: &mut PowerCutHome,
-    services: &[Probed],
+    services: &[ProbedService],
     runs: usize,
 ) -> Result<Vec<PowerCut>> {
-    let mut left: Vec<Victim> = KINDS.into_iter().cycle().take(runs).collect();
+    let mut remaining: Vec<Victim> = KINDS.into_iter().cycle().take(runs).collect();
     let mut cuts = Vec::new();
     for run in 1..=runs {
         let (_, present) = home.active()?;
-        let kind = left.swap_remove(left.iter().position(|kind| *kind == present).unwrap_or(0));
+        let kind = remaining.swap_remove(remaining.iter().position(|kind| *kind == present).unwrap_or(0));
         let gaps = home.pull_active(kind)?;
         let times: Vec<String> = services
             .iter()
             .zip(&gaps)
             .map(|(of, gap)| format!("{} {:.2} s", of.name, gap.seconds()))
             .collect();
-        ground.log(format!("cut {run} of {runs}, {kind:?}: {}", times.join(", ")));
+        environment.log(format!("cut {run} of {runs}, {kind:?}: {}", times.join(", ")));
         cuts.push(PowerCut { kind, gaps });
     }
+
     let log = home.log();
     for (index, service) in services.iter().enumerate() {
         for kind in KINDS {
             let steps = profile::describe(&log, service.name, &gaps(&cuts, index, &[kind]));
-            ground.log(format!("{}, {kind:?}: {steps}", service.name));
+            environment.log(format!("{}, {kind:?}: {steps}", service.name));
         }
     }
     Ok(cuts)
 }
 
-fn beyond_lease(ground: &BenchEnvironment, home: &mut PowerCutHome) -> Result<Figure> {
+fn beyond_lease(environment: &BenchEnvironment, home: &mut PowerCutHome) -> Result<Figure> {
     let mut gaps = Vec::new();
     let mut starts = Vec::new();
     for _ in rounds()? {
@@ -160,8 +168,9 @@ fn beyond_lease(ground: &BenchEnvironment, home: &mut PowerCutHome) -> Result<Fi
         starts.push(start_and_stop(home.radiator(&home.gather(kind)?)?)?.0);
         gaps.extend(home.pull_active(kind)?);
     }
+
     let log = home.log();
-    ground.log(profile::describe(&log, GREETER.name, &gaps));
+    environment.log(profile::describe(&log, GREETER.name, &gaps));
     let ours: Option<Vec<f64>> =
         gaps.iter().map(|gap| profile::beyond_lease_s(&log, GREETER.name, *gap)).collect();
     let figure =
@@ -182,12 +191,12 @@ fn moves(home: &PowerCutHome) -> Result<Figure> {
     Ok(figure.with_goal(Bound::RatioAtMost(1.0)).with_requirement(Bound::RatioAtMost(2.0)))
 }
 
-fn standby_losses(ground: &BenchEnvironment, home: &mut PowerCutHome, runs: usize) -> Result<Figure> {
+fn standby_losses(environment: &BenchEnvironment, home: &mut PowerCutHome, runs: usize) -> Result<Figure> {
     let mut stalls = Vec::new();
     for run in 1..=runs {
         let stall = home.pull_standby(run % 2 == 0)?;
-        ground.log(format!("standby {run} of {runs}: {stall:.2} s"));
+        environment.log(format!("standby {run} of {runs}: {stall:.2} s"));
         stalls.push(stall);
     }
-    Ok(most("standby_loss_stall_max", &stalls).with_requirement(Bound::AtMost(1.5)))
+    Ok(max_figure("standby_loss_stall_max", &stalls).with_requirement(Bound::AtMost(1.5)))
 }

@@ -15,29 +15,29 @@ use thermidor_tests::homes::timeline::{Line, logged};
 use thermidor_tests::options;
 
 const RADIATORS: [&str; 3] = ["salon", "bureau", "ballon"];
-/// How long steps that are not measured may take, s.
-const PATIENCE_S: u64 = 120;
+/// How long steps that are not measured may take.
+const STEP_TIMEOUT_S: u64 = 120;
 /// With this `move_gain_w` no service moves for heat.
 const NEVER_W: u32 = 20_000;
 /// How long lines are written before a standby fails; three times as long afterwards.
-const WATCH: Duration = Duration::from_secs(1);
+const WRITE_DURATION: Duration = Duration::from_secs(1);
 /// For so long after a power cut or a move no `status` takes processor time from it.
-const UNDISTURBED: Duration = Duration::from_secs(2);
+const UNDISTURBED_DURATION: Duration = Duration::from_secs(2);
 
 /// A service and its port.
 #[derive(Debug, Clone, Copy)]
-pub struct Probed {
+pub struct ProbedService {
     pub name: &'static str,
     port: u16,
     /// Its lines in `services:`.
     pub yaml: &'static str,
     volume: bool,
     /// The time between two connections of its client.
-    every_ms: u64,
+    interval_ms: u64,
 }
 
 /// A minimal service in Perl that only greets. It starts at once and has no volume.
-pub const GREETER: Probed = Probed {
+pub const GREETER: ProbedService = ProbedService {
     name: "greeter",
     port: 7001,
     yaml: r#"  greeter:
@@ -47,11 +47,11 @@ pub const GREETER: Probed = Probed {
     stop_grace_period: 2s
 "#,
     volume: false,
-    every_ms: 10,
+    interval_ms: 10,
 };
 
 /// The record service, on a replicated volume.
-pub const RECORD: Probed = Probed {
+pub const RECORD: ProbedService = ProbedService {
     name: "record",
     port: 7000,
     yaml: r#"  record:
@@ -61,11 +61,11 @@ pub const RECORD: Probed = Probed {
     stop_grace_period: 2s
 "#,
     volume: true,
-    every_ms: 10,
+    interval_ms: 10,
 };
 
 /// Real Postfix and Dovecot.
-pub const MAIL: Probed = Probed {
+pub const MAIL: ProbedService = ProbedService {
     name: "mail",
     port: 25,
     yaml: r#"  mail:
@@ -76,7 +76,7 @@ pub const MAIL: Probed = Probed {
     volumes: [ "mail:/srv/mail" ]
 "#,
     volume: true,
-    every_ms: 50,
+    interval_ms: 50,
 };
 
 /// The radiator that loses its power.
@@ -92,10 +92,10 @@ pub struct PowerCutHome {
     pub home: Home,
     /// When the active radiator last lost its power.
     pub last_cut: Option<Instant>,
-    services: Vec<Probed>,
+    services: Vec<ProbedService>,
 }
 
-fn yaml(address: &str, services: &[Probed], room: &str) -> String {
+fn yaml(address: &str, services: &[ProbedService], room: &str) -> String {
     let radiators: String = RADIATORS.iter().map(|name| format!("  {name}: {room}\n")).collect();
     let volumes: String = services
         .iter()
@@ -111,39 +111,40 @@ fn yaml(address: &str, services: &[Probed], room: &str) -> String {
 
 impl PowerCutHome {
     /// Forms the home and waits until all services run.
-    pub fn form(ground: &BenchEnvironment, name: &str, services: &[Probed]) -> Result<Self> {
-        Self::form_with(ground, name, services, "{ heats: room, power: 250 }", "")
+    pub fn form(environment: &BenchEnvironment, name: &str, services: &[ProbedService]) -> Result<Self> {
+        Self::form_with(environment, name, services, "{ heats: room, power: 250 }", "")
     }
 
-    /// The same with this declaration of each radiator, and more lines for home.yaml.
+    /// Like [`Self::form`], with `room` as the declaration of each radiator, and `more` lines for home.yaml.
     pub fn form_with(
-        ground: &BenchEnvironment,
+        environment: &BenchEnvironment,
         name: &str,
-        services: &[Probed],
+        services: &[ProbedService],
         room: &str,
         more: &str,
     ) -> Result<Self> {
         let name = format!("{name}-{}", std::process::id());
         let mail = services.iter().any(|s| s.name == MAIL.name);
-        let options = Options { binary: ground.thermidor.clone(), ..options(&home_images())? };
+        let options = Options { binary: environment.thermidor.clone(), ..options(&home_images())? };
         let home = Home::new(Lab::new(&name, &RADIATORS, options)?, RADIATORS[0]);
         home.form()?;
+
         if mail {
             home.set_secret("mail/marie", "lavande-et-thym-7")?;
         }
         home.apply(&(yaml(&home.lab.floating().to_string(), services, room) + more))?;
-        let plugs = Self::around(home, services);
-        plugs.wait_until_healed()?;
-        Ok(plugs)
+        let power_cut_home = Self::around(home, services);
+        power_cut_home.wait_until_healed()?;
+        Ok(power_cut_home)
     }
 
-    /// For a home that runs these services already. With two radiators, only [`Self::cut`] and the clients work.
-    pub fn around(home: Home, services: &[Probed]) -> Self {
+    /// Wraps a home that runs these services already. With two radiators, only [`Self::cut`] and the clients work.
+    pub fn around(home: Home, services: &[ProbedService]) -> Self {
         Self { home, last_cut: None, services: services.to_vec() }
     }
 
     pub fn wait_until_healed(&self) -> Result<Status> {
-        self.home.wait(PATIENCE_S, "the home to heal", |s| {
+        self.home.wait(STEP_TIMEOUT_S, "the home to heal", |s| {
             self.services.iter().all(|p| s.runs_on(p.name).is_some())
                 && (self.services.iter().all(|p| !p.volume) || RADIATORS.iter().all(|r| s.in_sync(r)))
                 && RADIATORS
@@ -161,7 +162,7 @@ impl PowerCutHome {
         Ok((active, if leads { Victim::ActiveAndLeader } else { Victim::Active }))
     }
 
-    /// Has all services and the address on one radiator of that kind, and returns it. They stay if they are on one.
+    /// Moves all services and the address to one radiator of this kind, unless they are on one. Returns its name.
     pub fn gather(&self, kind: Victim) -> Result<String> {
         let (active, present) = self.active()?;
         let status = self.wait_until_healed()?;
@@ -171,16 +172,18 @@ impl PowerCutHome {
             Victim::ActiveAndLeader => leader,
             Victim::Active => RADIATORS.into_iter().find(|r| *r != leader).context("a standby")?,
         };
+
         for service in self.services.iter().filter(|service| status.runs_on(service.name) != Some(to)) {
             self.home.run_here(&["move", service.name, to])?;
         }
-        let all = |s: &Status| {
+        let is_gathered = |s: &Status| {
             self.services.iter().all(|p| s.runs_on(p.name) == Some(to)) && s.address_holder() == Some(to)
         };
-        if !all(&status) {
-            self.home.wait(PATIENCE_S, "everything on one radiator", all)?;
+        if !is_gathered(&status) {
+            self.home.wait(STEP_TIMEOUT_S, "everything on one radiator", is_gathered)?;
             ensure!(self.active()? == (to.to_owned(), kind), "another leads by now");
         }
+
         wait_for_holders(&self.home.lab, &RADIATORS, to)?;
         Ok(to.to_owned())
     }
@@ -199,18 +202,20 @@ impl PowerCutHome {
         Ok(gaps)
     }
 
-    /// The same for the radiator that has all services. It stays off.
+    /// Cuts the power of `dead`, which has all services, and leaves it off. Returns the gap of each service.
     pub fn cut(&mut self, dead: &str) -> Result<Vec<Gap>> {
         self.run_commands_away_from(dead)?;
         let clients: Vec<GreetedClient> =
             self.services.iter().map(|service| self.client(service)).collect::<Result<_>>()?;
-        // At any moment between two renewals of the lease, and between two reports.
+
+        // The cut comes at any moment between two renewals of the lease, and between two reports.
         let phase_ms = rand::rng().random_range(0..Timing::default().report_ms);
         std::thread::sleep(Duration::from_millis(phase_ms));
         self.last_cut = Some(Instant::now());
         self.radiator(dead)?.power_off()?;
-        std::thread::sleep(UNDISTURBED);
-        self.home.wait(PATIENCE_S, "the services to run elsewhere", |s| {
+        std::thread::sleep(UNDISTURBED_DURATION);
+
+        self.home.wait(STEP_TIMEOUT_S, "the services to run elsewhere", |s| {
             self.services.iter().all(|p| s.runs_on(p.name).is_some_and(|on| on != dead))
         })?;
         clients.into_iter().map(GreetedClient::longest_gap).collect()
@@ -230,8 +235,8 @@ impl PowerCutHome {
         let to = *RADIATORS.iter().find(|r| **r != from).context("another radiator")?;
         let client = self.client(service)?;
         self.home.run_here(&["move", service.name, to])?;
-        std::thread::sleep(UNDISTURBED);
-        self.home.wait(PATIENCE_S, "it to move", |s| s.runs_on(service.name) == Some(to))?;
+        std::thread::sleep(UNDISTURBED_DURATION);
+        self.home.wait(STEP_TIMEOUT_S, "it to move", |s| s.runs_on(service.name) == Some(to))?;
         client.longest_gap()
     }
 
@@ -239,22 +244,25 @@ impl PowerCutHome {
         self.home.lab.radiators().iter().flat_map(logged).collect()
     }
 
-    /// Cuts the power of a standby, which is the leader or not, while lines are written. Returns how long no line was
-    /// acknowledged, s. The service must not move.
+    /// Cuts the power of a standby, which is the leader or not, while lines are written. Returns the seconds in
+    /// which no line was acknowledged. The service must not move.
     pub fn pull_standby(&mut self, leads: bool) -> Result<f64> {
         let active = self.gather(Victim::Active)?;
         let leader = self.wait_until_healed()?.leader.context("a leader")?;
         let third = RADIATORS.iter().find(|r| **r != leader && **r != active).context("a third")?.to_string();
         let dead = if leads { leader } else { third };
         self.run_commands_away_from(&dead)?;
+
         let to = format!("{}:{}", self.home.lab.floating(), RECORD.port);
         let prefix = format!("stall-{}", jiff::Timestamp::now().as_millisecond());
         let args = ["record", "--to", &to, "--prefix", &prefix, "--pause-ms", "5"];
         let writer = ClientProcess::start(&self.home.lab, &args, &[])?;
-        std::thread::sleep(WATCH);
+
+        std::thread::sleep(WRITE_DURATION);
         self.radiator(&dead)?.power_off()?;
-        std::thread::sleep(WATCH * 3);
+        std::thread::sleep(WRITE_DURATION * 3);
         let delivered: DeliveryReport = writer.stop()?;
+
         let status = self.power_on(&dead)?;
         ensure!(status.runs_on(RECORD.name) == Some(&*active), "a standby's loss moved the service");
         Ok(delivered.longest_gap_ms as f64 / 1000.0)
@@ -265,11 +273,11 @@ impl PowerCutHome {
     }
 
     /// A client of a service, once it is being greeted.
-    pub fn client(&self, service: &Probed) -> Result<GreetedClient> {
+    pub fn client(&self, service: &ProbedService) -> Result<GreetedClient> {
         GreetedClient::start(
             &self.home.lab,
             (self.home.lab.floating(), service.port).into(),
-            Duration::from_millis(service.every_ms),
+            Duration::from_millis(service.interval_ms),
         )
     }
 }

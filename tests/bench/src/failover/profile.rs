@@ -13,6 +13,7 @@ pub fn describe(log: &[Line], service: &str, gaps: &[Gap]) -> String {
     if runs.is_empty() {
         return "the logs show no take-over".into();
     }
+
     let step = |(index, name): (usize, &&str)| {
         let times: Vec<f64> = runs.iter().map(|run| run[index] as f64).collect();
         format!("{name} {} ({})", quantile(&times, 0.5), quantile(&times, 1.0))
@@ -21,16 +22,16 @@ pub fn describe(log: &[Line], service: &str, gaps: &[Gap]) -> String {
     format!("median (longest) of {}, ms: {}", runs.len(), steps.join(", "))
 }
 
-/// From the end of the old lease until the greeting. `None`: the log lacks a line.
+/// Returns the time from the end of the old lease until the greeting, or `None` if the log lacks a line.
 pub fn beyond_lease_s(log: &[Line], service: &str, gap: Gap) -> Option<f64> {
     Some(step_times_ms(log, service, gap)?[1..].iter().sum::<i64>() as f64 / 1000.0)
 }
 
-/// The times of [`STEPS`], which add up to the gap. `None`: the log lacks a line.
+/// Returns the times of [`STEPS`], which add up to the gap, or `None` if the log lacks a line.
 fn step_times_ms(log: &[Line], service: &str, gap: Gap) -> Option<[i64; STEPS.len()]> {
-    let first = |words: String| {
-        let found = log.iter().filter(|(at_ms, text)| *at_ms >= gap.from_ms && text.contains(&words));
-        found.min_by_key(|line| line.0)
+    let first = |message: String| {
+        let matching = log.iter().filter(|(at_ms, text)| *at_ms >= gap.from_ms && text.contains(&message));
+        matching.min_by_key(|line| line.0)
     };
     // A step is logged at its end, with its duration.
     let span = |what: &str| {
@@ -38,6 +39,7 @@ fn step_times_ms(log: &[Line], service: &str, gap: Gap) -> Option<[i64; STEPS.le
         let took_ms: i64 = text.rsplit_once(" ms=")?.1.trim().parse().ok()?;
         Some((end_ms - took_ms, *end_ms)).filter(|(began_ms, _)| *began_ms <= gap.until_ms)
     };
+
     let decided = first(format!("{service} fails over to "))?.0;
     let (starting, started) = span("started its container")?;
     let leased = span("attached its volumes").map_or(starting, |(attaching, _)| attaching);
@@ -61,6 +63,7 @@ mod tests {
         .map(|(at_ms, text)| (at_ms, text.to_owned()));
         let gap = Gap { from_ms: 1_000, until_ms: 2_380, longest_wait_s: 0.0 };
         let earlier = Gap { from_ms: 600, until_ms: 700, ..gap };
+
         assert_eq!(beyond_lease_s(&log, "mail", gap), Some(0.48));
         assert_eq!(step_times_ms(&log, "mail", gap), Some([900, 50, 100, 300, 30]));
         assert_eq!(step_times_ms(&log, "mail", earlier), None);

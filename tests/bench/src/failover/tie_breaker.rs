@@ -1,6 +1,6 @@
 //! `tie_breaker`: how long a client is without the service when the active one of two radiators loses its power.
 
-use super::middle;
+use super::median_figure;
 use super::plugs::{PowerCutHome, RECORD};
 use crate::figures::{Bound, Figure};
 use crate::{BenchEnvironment, Group};
@@ -28,20 +28,20 @@ pub const GROUP: Group = Group {
 /// Power cuts for each figure; `THERMIDOR_BENCH_RUNS` overrides it.
 const RUNS: usize = 6;
 const ROUND_TRIP: Duration = Duration::from_millis(100);
-/// That of [`BackupServer`].
+/// The port of [`BackupServer`].
 const SERVER_PORT: u16 = 8000;
 
-fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     let runs = setting("THERMIDOR_BENCH_RUNS", RUNS)?;
     ensure!(runs > 0, "THERMIDOR_BENCH_RUNS must be at least 1");
     Ok(vec![
-        middle("tie_breaker_near", &in_the_house(ground, runs)?).with_goal(Bound::AtMost(2.0)),
-        middle("tie_breaker_far", &in_another_house(ground, runs)?).with_goal(Bound::AtMost(3.0)),
+        median_figure("tie_breaker_near", &in_the_house(environment, runs)?).with_goal(Bound::AtMost(2.0)),
+        median_figure("tie_breaker_far", &in_another_house(environment, runs)?).with_goal(Bound::AtMost(3.0)),
     ])
 }
 
-fn form(ground: &BenchEnvironment, name: &str, routed: bool) -> Result<Home> {
-    let options = Options { binary: ground.thermidor.clone(), routed, ..options(&home_images())? };
+fn form(environment: &BenchEnvironment, name: &str, routed: bool) -> Result<Home> {
+    let options = Options { binary: environment.thermidor.clone(), routed, ..options(&home_images())? };
     form_maison(name, options)
 }
 
@@ -55,15 +55,15 @@ fn start_server(nas: &Radiator) -> Result<String> {
     BackupServer::SelfSignedRest.start(nas, &nas.dir().join("data").to_string_lossy())
 }
 
-fn in_the_house(ground: &BenchEnvironment, runs: usize) -> Result<Vec<f64>> {
-    let mut home = form(ground, "bench-tie-near", false)?;
+fn in_the_house(environment: &BenchEnvironment, runs: usize) -> Result<Vec<f64>> {
+    let mut home = form(environment, "bench-tie-near", false)?;
     let address = start_server(home.lab.add_witness("nas")?)?;
     declare_service(&home)?;
     add_place(&home, &address)?;
-    cut_power(ground, home, runs)
+    cut_power(environment, home, runs)
 }
 
-fn in_another_house(ground: &BenchEnvironment, runs: usize) -> Result<Vec<f64>> {
+fn in_another_house(environment: &BenchEnvironment, runs: usize) -> Result<Vec<f64>> {
     let bare = Options { routed: true, ..options(&[])? };
     let internet = Internet::new(&format!("bench-tie-internet-{}", std::process::id()), &bare)?;
     let house = Lab::new(&format!("bench-tie-house-{}", std::process::id()), &["nas"], bare)?;
@@ -72,16 +72,16 @@ fn in_another_house(ground: &BenchEnvironment, runs: usize) -> Result<Vec<f64>> 
     its_line.forward(&[SERVER_PORT], nas.address())?;
     let address = start_server(nas)?.replace(&nas.address().to_string(), &its_line.address().to_string());
 
-    let home = form(ground, "bench-tie-far", true)?;
+    let home = form(environment, "bench-tie-far", true)?;
     let line = internet.attach(&home.lab, LineKind::Router)?;
     declare_service(&home)?;
     add_place(&home, &address)?;
     line.delay(ROUND_TRIP)?;
-    cut_power(ground, home, runs)
+    cut_power(environment, home, runs)
 }
 
-/// Returns the pause after each cut, s.
-fn cut_power(ground: &BenchEnvironment, home: Home, runs: usize) -> Result<Vec<f64>> {
+/// Returns the seconds of the pause after each cut.
+fn cut_power(environment: &BenchEnvironment, home: Home, runs: usize) -> Result<Vec<f64>> {
     expect(add_tie_breaker(&home, PLACE)?, true, PLACE)?;
     let mut plugs = PowerCutHome::around(home, &[RECORD]);
     let mut pauses = Vec::new();
@@ -90,7 +90,7 @@ fn cut_power(ground: &BenchEnvironment, home: Home, runs: usize) -> Result<Vec<f
         wait_for_holders(&plugs.home.lab, &MAISON, pair.active)?;
 
         let pause = plugs.cut(pair.active)?[0].seconds();
-        ground.log(format!("cut {run} of {runs}, {}: {pause:.2} s", pair.active));
+        environment.log(format!("cut {run} of {runs}, {}: {pause:.2} s", pair.active));
         pauses.push(pause);
 
         wait_until_alone(&mut plugs.home, RECORD.name, pair.idle)?;

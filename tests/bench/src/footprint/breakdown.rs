@@ -26,15 +26,15 @@ impl Breakdown {
         let mut sum = Self::default();
         let mut is_above_guard_page = false;
         for mapping in lines.split_inclusive(|line| line.starts_with("VmFlags:")) {
-            let word = |at: usize| mapping[0].split_whitespace().nth(at);
+            let column = |at: usize| mapping[0].split_whitespace().nth(at);
             let fields = mapping.join("\n");
             let kib = field(&fields, "Anonymous")?;
-            match word(5) {
+            match column(5) {
                 Some(name) if name.starts_with('/') => sum.relocated_kib += kib,
                 name if name == Some("[stack]") || is_above_guard_page => sum.stacks_kib += kib,
                 _ => sum.heap_kib += kib,
             }
-            is_above_guard_page = word(1) == Some("---p") && field(&fields, "Size")? <= GUARD_PAGE_MAX_KIB;
+            is_above_guard_page = column(1) == Some("---p") && field(&fields, "Size")? <= GUARD_PAGE_MAX_KIB;
         }
         Ok(sum)
     }
@@ -42,8 +42,9 @@ impl Breakdown {
 
 impl fmt::Display for Breakdown {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [relocated, heap, stacks] =
-            [self.relocated_kib, self.heap_kib, self.stacks_kib].map(|kib| kib as f64 / 1024.0);
+        let relocated = self.relocated_kib as f64 / 1024.0;
+        let heap = self.heap_kib as f64 / 1024.0;
+        let stacks = self.stacks_kib as f64 / 1024.0;
         write!(f, "{relocated:.2} relocated, {heap:.2} heap, {stacks:.2} stacks")
     }
 }
@@ -66,8 +67,10 @@ mod tests {
         let smaps = mappings.map(|(access, name, size, written)| {
             format!("1-2 {access} 0 00:00 0  {name}\nSize: {size} kB\nAnonymous: {written} kB\nVmFlags: mr\n")
         });
+
         let expected = Breakdown { relocated_kib: 1, heap_kib: 30, stacks_kib: 300 };
         assert_eq!(Breakdown::parse(&smaps.concat()).unwrap(), expected);
+
         let own = Breakdown::of(std::process::id()).unwrap();
         assert!(own.relocated_kib > 0 && own.heap_kib > 0 && own.stacks_kib > 0, "{own:?}");
     }

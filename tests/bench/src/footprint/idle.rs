@@ -14,22 +14,24 @@ use std::time::Duration;
 use thermidor_tests::homes::provider::MAIL;
 use thermidor_tests::setting;
 
-/// Pause after the last move, before the home counts as idle.
-const SETTLE: Duration = Duration::from_secs(15);
-/// How long all windows last together, s; `THERMIDOR_BENCH_IDLE_S` overrides it.
+/// The time from the last move until the home counts as idle.
+const SETTLE_DELAY: Duration = Duration::from_secs(15);
+/// How long all windows last together; `THERMIDOR_BENCH_IDLE_S` overrides it.
 const IDLE_S: u64 = 60;
 const WINDOWS: u32 = 5;
 /// The aim for the memory of all processes on a radiator.
 const MEMORY_MAX_MIB: f64 = 20.0;
 
-pub fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+pub fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     let window = Duration::from_secs(setting("THERMIDOR_BENCH_IDLE_S", IDLE_S)?) / WINDOWS;
     ensure!(!window.is_zero(), "THERMIDOR_BENCH_IDLE_S must be at least 1");
-    drop_from_cache(&ground.thermidor).context("drop the program from the page cache")?;
+
+    drop_from_cache(&environment.thermidor).context("drop the program from the page cache")?;
     let provider = example_home::form()?;
     let home = &provider.home;
-    ground.log(format!("the home of examples/home-mail.yaml: {STAND_INS}"));
-    std::thread::sleep(SETTLE);
+    environment.log(format!("the home of examples/home-mail.yaml: {STAND_INS}"));
+
+    std::thread::sleep(SETTLE_DELAY);
     let before = wait_until_healthy(home)?;
     let radiators = home.lab.radiators();
     let active = radiators.iter().position(|radiator| before.runs_on(MAIL) == Some(radiator.name()));
@@ -41,7 +43,10 @@ pub fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
         for (index, (radiator, usage)) in radiators.iter().zip(&usages).enumerate() {
             let role = if index == active { "active" } else { "standby" };
             let leads = if before.leader.as_deref() == Some(radiator.name()) { ", leader" } else { "" };
-            usage.log(ground, &format!("idle {number} of {WINDOWS}, {} ({role}{leads})", radiator.name()));
+            usage.log(
+                environment,
+                &format!("idle {number} of {WINDOWS}, {} ({role}{leads})", radiator.name()),
+            );
         }
         windows.push(usages);
     }
@@ -52,13 +57,13 @@ pub fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
 
     let mut figures = figures(&windows, active);
     if super::GROUP.wanted_figures()?.contains(&"idle_disk_writes") {
-        figures.push(idle_writes::measure(ground, &provider)?);
+        figures.push(idle_writes::measure(environment, &provider)?);
     }
     Ok(figures)
 }
 
-/// Makes the program come from the disk, as after a boot. Of a file that was just written the kernel has large pieces in
-/// memory, and maps them whole.
+/// Makes the program come from the disk, as after a boot. The kernel holds a file that was just written in large
+/// chunks, and maps them whole.
 pub fn drop_from_cache(program: &Path) -> io::Result<()> {
     let file = File::open(program)?;
     file.sync_all()?;
@@ -67,23 +72,24 @@ pub fn drop_from_cache(program: &Path) -> io::Result<()> {
 
 /// `windows` has the usage of each radiator in each window; `active` is the index of the one that runs mail.
 fn figures(windows: &[Vec<Usage>], active: usize) -> Vec<Figure> {
-    let most = |of: &dyn Fn(usize) -> bool, what: fn(&Usage) -> f64| -> Vec<f64> {
+    let maxima = |is_chosen: &dyn Fn(usize) -> bool, value_of: fn(&Usage) -> f64| -> Vec<f64> {
         let of_window = |usages: &Vec<Usage>| {
-            let chosen = usages.iter().enumerate().filter(|(index, _)| of(*index));
-            chosen.map(|(_, usage)| what(usage)).fold(0.0, f64::max)
+            let chosen = usages.iter().enumerate().filter(|(index, _)| is_chosen(*index));
+            chosen.map(|(_, usage)| value_of(usage)).fold(0.0, f64::max)
         };
         windows.iter().map(of_window).collect()
     };
+
     let median = |name, unit, samples: Vec<f64>| Figure::new(name, unit, quantile(&samples, 0.5), samples);
     let is_standby = |index: usize| index != active;
     let is_active = |index: usize| index == active;
     vec![
-        median("idle_cpu", "% of a core", most(&is_standby, |usage| usage.cpu_percent))
+        median("idle_cpu", "% of a core", maxima(&is_standby, |usage| usage.cpu_percent))
             .with_goal(Bound::AtMost(1.0)),
-        median("idle_rss", "MiB", most(&is_standby, |usage| usage.memory_mib))
+        median("idle_rss", "MiB", maxima(&is_standby, |usage| usage.memory_mib))
             .with_goal(Bound::AtMost(MEMORY_MAX_MIB)),
-        median("idle_active_cpu", "% of a core", most(&is_active, |usage| usage.cpu_percent)),
-        median("idle_active_rss", "MiB", most(&is_active, |usage| usage.memory_mib))
+        median("idle_active_cpu", "% of a core", maxima(&is_active, |usage| usage.cpu_percent)),
+        median("idle_active_rss", "MiB", maxima(&is_active, |usage| usage.memory_mib))
             .with_goal(Bound::AtMost(MEMORY_MAX_MIB)),
     ]
 }

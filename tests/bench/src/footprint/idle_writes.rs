@@ -15,6 +15,7 @@ use thermidor_tests::homes::provider::{MAIL, ProviderHome};
 /// With this default the probe has a round every five minutes, and delivers in one of twelve. The login after a delivery
 /// writes more than the other ten, because Dovecot then tidies the mailbox's index.
 const HOURLY: &str = "probe_every: 1h";
+
 const QUIET_TIME: Duration = Duration::from_secs(60);
 const DAY_S: f64 = 86_400.0;
 
@@ -49,7 +50,7 @@ impl WriteCounter {
     }
 }
 
-/// It flushes first, because the kernel would write some of this time's data only later.
+/// Reads each disk's written bytes after a flush, without which the kernel would write some data only later.
 fn flushed_counts(home: &Home) -> Result<Vec<u64>> {
     let mut counts = Vec::new();
     for radiator in home.lab.radiators() {
@@ -60,8 +61,8 @@ fn flushed_counts(home: &Home) -> Result<Vec<u64>> {
     Ok(counts)
 }
 
-/// The radiator that writes the most counts.
-pub fn measure(ground: &BenchEnvironment, provider: &ProviderHome) -> Result<Figure> {
+/// Measures a day's writes. The radiator that writes the most counts.
+pub fn measure(environment: &BenchEnvironment, provider: &ProviderHome) -> Result<Figure> {
     let home = &provider.home;
     let frequent = format!("probe_every: {}s", ROUND_INTERVAL.as_secs());
     provider.add_setting(&frequent)?;
@@ -88,7 +89,7 @@ pub fn measure(ground: &BenchEnvironment, provider: &ProviderHome) -> Result<Fig
         let day_mb = daily_bytes(&quiet, &rounds, index) / 1e6;
         let [quiet, delivery, first, later] = [&quiet, &delivery, &first_login, &later_login]
             .map(|counted| format!("{:.0} kB in {:.0} s", counted.bytes[index] / 1000.0, counted.seconds));
-        ground.log(format!(
+        environment.log(format!(
             "{}: quiet {quiet}, a delivery {delivery}, the next login {first}, a later one {later}; so {day_mb:.0} MB a day",
             radiator.name()
         ));

@@ -41,54 +41,58 @@ pub const GROUP: Group = Group {
 };
 
 /// How long the home is measured under load.
-const LOADED: Duration = Duration::from_secs(30);
-/// How long the storm lasts, s; `THERMIDOR_BENCH_STORM_S` overrides it.
+const LOAD_DURATION: Duration = Duration::from_secs(30);
+/// How long the storm lasts; `THERMIDOR_BENCH_STORM_S` overrides it.
 const STORM_S: u64 = 300;
 
-fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     let wanted = GROUP.wanted_figures()?;
     let is_idle = |name: &&str| name.starts_with("idle");
-    let mut figures = if wanted.iter().any(is_idle) { idle::measure(ground)? } else { Vec::new() };
+    let mut figures = if wanted.iter().any(is_idle) { idle::measure(environment)? } else { Vec::new() };
+
     let is_of_apps = |name: &&str| name.starts_with("ten_apps");
     if wanted.iter().any(is_of_apps) {
-        figures.extend(ten_apps::measure(ground)?);
+        figures.extend(ten_apps::measure(environment)?);
     }
+
     if !wanted.iter().all(|name| is_idle(name) || is_of_apps(name)) {
         let mut home = RecordHome::form("bench-footprint")?;
         if wanted.contains(&"loaded_rss") {
-            figures.push(loaded(ground, &mut home)?);
+            figures.push(measure_under_load(environment, &mut home)?);
         }
         if wanted.contains(&"false_failovers") || wanted.contains(&"storm_gap") {
-            figures.extend(stormy(ground, &mut home)?);
+            figures.extend(measure_in_storm(environment, &mut home)?);
         }
     }
+
     figures.retain(|figure| wanted.contains(&figure.name));
     Ok(figures)
 }
 
 /// Measures under load: lines are written, each fsynced on all three radiators before it is acknowledged, and fifty new
 /// connections per second arrive at the floating address. The radiator that uses the most counts.
-fn loaded(ground: &BenchEnvironment, home: &mut RecordHome) -> Result<Figure> {
+fn measure_under_load(environment: &BenchEnvironment, home: &mut RecordHome) -> Result<Figure> {
     let mut usages = Vec::new();
     let load = |home: &RecordHome| -> Result<()> {
         let to = home.service_address();
         let connecting =
             ClientProcess::start(&home.home.lab, &["connect", "--to", &to, "--every-ms", "20"], &[])?;
-        usages = usage::watch(home.home.lab.radiators(), &usage::UNITS, LOADED)?;
+        usages = usage::watch(home.home.lab.radiators(), &usage::UNITS, LOAD_DURATION)?;
         drop(connecting);
         Ok(())
     };
     home.audit_during(load)?;
+
     for (radiator, usage) in home.home.lab.radiators().iter().zip(&usages) {
-        usage.log(ground, &format!("loaded, {}", radiator.name()));
+        usage.log(environment, &format!("loaded, {}", radiator.name()));
     }
     let samples: Vec<f64> = usages.iter().map(|usage| usage.memory_mib).collect();
     Ok(Figure::new("loaded_rss", "MiB", quantile(&samples, 1.0), samples).with_goal(Bound::AtMost(50.0)))
 }
 
-fn stormy(ground: &BenchEnvironment, home: &mut RecordHome) -> Result<[Figure; 2]> {
+fn measure_in_storm(environment: &BenchEnvironment, home: &mut RecordHome) -> Result<[Figure; 2]> {
     let time = Duration::from_secs(setting("THERMIDOR_BENCH_STORM_S", STORM_S)?);
-    let storm = storm::run_storm(ground, home, time)?;
+    let storm = storm::run_storm(environment, home, time)?;
     let false_failovers = Figure::new("false_failovers", "", storm.failovers.iter().sum(), storm.failovers);
     let storm_gap = Figure::new("storm_gap", "s", storm.gap_s, vec![storm.gap_s]);
     Ok([false_failovers.with_requirement(Bound::AtMost(0.0)), storm_gap.with_goal(Bound::AtMost(10.0))])

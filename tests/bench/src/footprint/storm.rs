@@ -12,52 +12,59 @@ use thermidor_host::paths::Paths;
 use thermidor_model::{ServiceName, State};
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome, SERVICE};
 
-/// Busy processes for each core.
-const BUSY: usize = 8;
+const BUSY_LOOPS_PER_CORE: usize = 8;
 /// Percentage of the packets from each radiator and the client that are lost.
 const LOST_PERCENT: u8 = 10;
-/// The longest freeze, ms.
+
 const FREEZE_MAX_MS: u64 = 400;
-/// The shortest freeze, ms.
 const FREEZE_MIN_MS: u64 = 50;
 /// The priority of the thread that freezes machines, so that the load does not make freezes longer than intended.
 const PRIORITY: i32 = -15;
-const PAUSE: Duration = Duration::from_millis(1000);
+/// The delay between two freezes.
+const FREEZE_DELAY: Duration = Duration::from_millis(1000);
 
 /// The effects of a storm.
 #[derive(Debug)]
 pub struct StormEffects {
     /// For each freeze, the number of failovers of the service and the address until the next freeze.
     pub failovers: Vec<f64>,
-    /// Longest time without an acknowledged line, s.
+    /// The longest time without an acknowledged line.
     pub gap_s: f64,
 }
 
 /// Runs a storm while lines are written; every acknowledged line must be there afterwards.
-pub fn run_storm(ground: &BenchEnvironment, home: &mut RecordHome, time: Duration) -> Result<StormEffects> {
+pub fn run_storm(
+    environment: &BenchEnvironment,
+    home: &mut RecordHome,
+    time: Duration,
+) -> Result<StormEffects> {
     let mut counts = Vec::new();
     let mut longest = Duration::ZERO;
     let storm = |home: &RecordHome| -> Result<()> {
-        let _busy = busy_loops(ground, BUSY)?;
+        let _busy = busy_loops(environment, BUSY_LOOPS_PER_CORE)?;
         for name in RADIATORS.into_iter().chain(["client"]) {
             home.home.lab.drop_percent(name, LOST_PERCENT)?;
         }
+
         let priority = getpriority_process(None).context("its own priority")?;
         setpriority_process(None, PRIORITY).context("raise its own priority")?;
+
         let end = Instant::now() + time;
         let mut before = epochs(home)?;
         while Instant::now() < end {
             longest = longest.max(freeze_one(home)?);
-            std::thread::sleep(PAUSE);
+            std::thread::sleep(FREEZE_DELAY);
             let now = epochs(home)?;
             counts.push((now - before) as f64);
             before = now;
         }
+
         setpriority_process(None, priority).context("lower its own priority")?;
         Ok(home.home.lab.heal()?)
     };
+
     let delivered = home.audit_during(storm)?;
-    ground.log(format!(
+    environment.log(format!(
         "storm of {} s: {} freezes, the longest {} ms; {} lines acknowledged, longest gap {} ms",
         time.as_secs(),
         counts.len(),
@@ -84,13 +91,13 @@ fn freeze_one(home: &RecordHome) -> Result<Duration> {
 /// newest state.
 fn epochs(home: &RecordHome) -> Result<u64> {
     let service = ServiceName::new(SERVICE).map_err(|e| anyhow::anyhow!("{e}"))?;
-    let mut most = None;
+    let mut newest = None;
     for radiator in home.home.lab.radiators() {
         let paths = Paths { data: radiator.dir().join("data"), run: radiator.dir().join("run") };
         let state: State = client::call(&paths, request::State)
             .with_context(|| format!("ask {} for its state", radiator.name()))?;
         let epoch = state.services.get(&service).context("the service is declared")?.epoch;
-        most = most.max(Some(epoch + state.address.epoch));
+        newest = newest.max(Some(epoch + state.address.epoch));
     }
-    most.context("a home without radiators")
+    newest.context("a home without radiators")
 }

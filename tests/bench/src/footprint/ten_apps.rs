@@ -21,7 +21,7 @@ const WINDOW: Duration = Duration::from_secs(10);
 const WINDOWS: usize = 3;
 const WINDOWS_UNPLUGGED: usize = 2;
 /// By then standbys have started their network holders, and a silent radiator counts as gone.
-const SETTLE: Duration = Duration::from_secs(15);
+const SETTLE_DELAY: Duration = Duration::from_secs(15);
 
 /// One value for each window.
 struct IdleSamples {
@@ -32,8 +32,8 @@ struct IdleSamples {
     leader: [Vec<f64>; 3],
 }
 
-pub fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
-    let (own, released) = ground.beside_release(sample)?;
+pub fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
+    let (own, released) = environment.beside_release(sample)?;
     Ok(figures(&own, released.as_ref()))
 }
 
@@ -45,16 +45,23 @@ fn figures(own: &IdleSamples, released: Option<&IdleSamples>) -> Vec<Figure> {
             .with_baseline(other, quantile(samples, 0.5), samples.clone())
             .with_goal(Bound::RatioAtMost(ratio_max))
     };
+
     let earlier = "the earlier release";
     let [on, unplugged, off] = &own.leader;
     vec![
-        figure("ten_apps_wakeups", "/s", &own.wakeups, released.map(|it| (earlier, &it.wakeups)), 0.5),
-        figure("ten_apps_cpu", "% of a core", &own.cpu, released.map(|it| (earlier, &it.cpu)), 0.5),
+        figure(
+            "ten_apps_wakeups",
+            "/s",
+            &own.wakeups,
+            released.map(|release| (earlier, &release.wakeups)),
+            0.5,
+        ),
+        figure("ten_apps_cpu", "% of a core", &own.cpu, released.map(|release| (earlier, &release.cpu)), 0.5),
         figure(
             "ten_apps_standby_rss",
             "MiB",
             &own.standby_mib,
-            released.map(|it| (earlier, &it.standby_mib)),
+            released.map(|release| (earlier, &release.standby_mib)),
             1.0,
         ),
         figure("ten_apps_leader_unplugged", "/s", unplugged, Some(("all on", on)), 1.0),
@@ -62,8 +69,8 @@ fn figures(own: &IdleSamples, released: Option<&IdleSamples>) -> Vec<Figure> {
     ]
 }
 
-fn sample(ground: &BenchEnvironment) -> Result<IdleSamples> {
-    let mut home = form(&ground.thermidor)?;
+fn sample(environment: &BenchEnvironment) -> Result<IdleSamples> {
+    let mut home = form(&environment.thermidor)?;
     let status = wait_until_healthy(&home)?;
     let leads = |name: &&str| status.leader.as_deref() == Some(*name);
     let stands_by = |name: &&str| !leads(name) && status.runs_on("app0") != Some(*name);
@@ -72,13 +79,14 @@ fn sample(ground: &BenchEnvironment) -> Result<IdleSamples> {
     home.switch_to(RADIATORS[leader]);
 
     let watch = |case: &str, radiators: std::ops::Range<usize>, windows: usize| -> Result<Vec<Vec<Usage>>> {
-        std::thread::sleep(SETTLE);
+        std::thread::sleep(SETTLE_DELAY);
         let radiators = &home.lab.radiators()[radiators];
         let all =
             (0..windows).map(|_| usage::watch(radiators, &usage::ALL, WINDOW)).collect::<Result<Vec<_>>>()?;
         for (radiator, usage) in radiators.iter().zip(&all[windows - 1]) {
-            usage.log(ground, &format!("{case}, {}", radiator.name()));
+            usage.log(environment, &format!("{case}, {}", radiator.name()));
         }
+
         let after = home.wait(APP_PATIENCE_S, "the status", |status| status.quorum)?;
         let epochs =
             |status: &Status| status.services.iter().map(|service| service.epoch).collect::<Vec<_>>();
@@ -86,7 +94,8 @@ fn sample(ground: &BenchEnvironment) -> Result<IdleSamples> {
         ensure!(is_same, "the home was not at rest ({case}): an app has moved, or another radiator leads");
         Ok(all)
     };
-    ground.log(format!("{} leads, and {} stands by", RADIATORS[leader], RADIATORS[standby]));
+
+    environment.log(format!("{} leads, and {} stands by", RADIATORS[leader], RADIATORS[standby]));
     let on = watch("all on", 0..RADIATORS.len(), WINDOWS)?;
     home.lab.radiators()[standby].power_off()?;
     let unplugged = watch("one unplugged", leader..leader + 1, WINDOWS_UNPLUGGED)?;
@@ -108,13 +117,14 @@ fn sample(ground: &BenchEnvironment) -> Result<IdleSamples> {
     })
 }
 
-/// All apps run on one radiator, so that none moves when a standby is unplugged.
+/// Forms a home whose apps all run on one radiator, so that none moves when a standby is unplugged.
 fn form(program: &Path) -> Result<Home> {
     drop_from_cache(program).context("drop the program from the page cache")?;
     let options = Options { binary: program.to_owned(), ..options_with_stand_ins()? };
     let lab = Lab::new(&format!("ten-{}", std::process::id()), &RADIATORS, options)?;
     let home = Home::new(lab, RADIATORS[0]);
     home.form()?;
+
     let apps: Vec<String> = (0..APPS).map(|number| format!("app{number}")).collect();
     for (app, port) in apps.iter().zip(8000_u16..) {
         write_project_file(&home, &format!("{app}/compose.yaml"), &compose(port))?;
@@ -123,6 +133,7 @@ fn form(program: &Path) -> Result<Home> {
         apps.iter().map(|app| format!("{app}: {{ compose: ./apps/{app}, size: 64m }}")).collect();
     declare_apps(&home, &entries.iter().map(String::as_str).collect::<Vec<_>>())?;
     apps.iter().try_for_each(|app| wait_until_whole(&home, app))?;
+
     let active = radiator_of(&home, &apps[0])?.name();
     for app in &apps {
         move_app(&home, app, active)?;

@@ -24,18 +24,19 @@ impl ThreadCounts {
         for thread in fs::read_dir(&folder).with_context(|| format!("read {folder}"))? {
             let thread = thread.with_context(|| format!("read {folder}"))?;
             match fs::read_to_string(thread.path().join("schedstat")) {
-                Ok(text) => self.note(thread.file_name().to_string_lossy().into_owned(), &text)?,
-                // It has ended just now.
+                Ok(text) => self.record(thread.file_name().to_string_lossy().into_owned(), &text)?,
+                // The thread has just ended.
                 Err(e) if e.kind() == ErrorKind::NotFound || e.raw_os_error() == Some(libc::ESRCH) => {}
                 Err(e) => return Err(e).with_context(|| format!("read a schedstat in {folder}")),
             }
         }
+
         let sum = self.sum();
         anyhow::ensure!(sum.wakeups > 0, "this kernel has no schedstat in {folder}");
         Ok(sum)
     }
 
-    fn note(&mut self, thread: String, schedstat: &str) -> Result<()> {
+    fn record(&mut self, thread: String, schedstat: &str) -> Result<()> {
         let number =
             |at: usize| schedstat.split_whitespace().nth(at).and_then(|word| word.parse::<u64>().ok());
         let (cpu_ns, wakeups) = number(0).zip(number(2)).context("schedstat lacks a number")?;
@@ -45,7 +46,10 @@ impl ThreadCounts {
 
     fn sum(&self) -> Scheduled {
         let all = || self.0.values();
-        Scheduled { cpu_ns: all().map(|one| one.cpu_ns).sum(), wakeups: all().map(|one| one.wakeups).sum() }
+        Scheduled {
+            cpu_ns: all().map(|thread| thread.cpu_ns).sum(),
+            wakeups: all().map(|thread| thread.wakeups).sum(),
+        }
     }
 }
 
@@ -57,9 +61,9 @@ mod tests {
     fn each_thread_counts_with_its_last_values() {
         let mut counts = ThreadCounts::default();
         for (thread, text) in [("7", "1000 5 2\n"), ("8", "300 5 1\n"), ("7", "1500 9 4\n")] {
-            counts.note(thread.into(), text).unwrap();
+            counts.record(thread.into(), text).unwrap();
         }
         assert_eq!(counts.sum(), Scheduled { cpu_ns: 1800, wakeups: 5 });
-        assert!(counts.note("9".into(), "12").is_err());
+        assert!(counts.record("9".into(), "12").is_err());
     }
 }

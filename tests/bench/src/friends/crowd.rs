@@ -12,17 +12,19 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 pub const UPLOADS: u64 = 64;
-/// Size of each upload, bytes: that of a restic pack.
-const BYTES: usize = 16 << 20;
+/// Each upload is as large as a restic pack.
+const UPLOAD_BYTES: usize = 16 << 20;
 
-/// Runs all uploads and returns the vault's peak memory, MiB.
+/// Runs all uploads and returns the vault's peak memory in MiB.
 pub async fn peak_memory(vault: &Vault) -> Result<f64> {
     let forwarder = forwarder(vault.at).await?;
-    let answer = post(forwarder.at(), "/bob/mail/?create=true", &[]).await?;
-    ensure!(answer.starts_with("HTTP/1.1 200"), "no repository: {answer}");
-    let mut content = vec![0; BYTES];
+    let response = post(forwarder.at(), "/bob/mail/?create=true", &[]).await?;
+    ensure!(response.starts_with("HTTP/1.1 200"), "no repository: {response}");
+
+    let mut content = vec![0; UPLOAD_BYTES];
     StdRng::seed_from_u64(1789).fill(&mut content[..]);
     let content = Arc::new(content);
+
     let mut uploads = JoinSet::new();
     for number in 0..UPLOADS {
         let at = forwarder.at();
@@ -35,9 +37,10 @@ pub async fn peak_memory(vault: &Vault) -> Result<f64> {
             post(at, &format!("/bob/mail/data/{name}"), &parts).await
         });
     }
+
     while let Some(done) = uploads.join_next().await {
-        let answer = done??;
-        ensure!(answer.starts_with("HTTP/1.1 200"), "an upload was refused: {answer}");
+        let response = done??;
+        ensure!(response.starts_with("HTTP/1.1 200"), "an upload was refused: {response}");
     }
     peak_mib(vault.process.id())
 }
@@ -52,7 +55,8 @@ async fn post(at: SocketAddr, path: &str, parts: &[&[u8]]) -> Result<String> {
     for part in parts {
         stream.write_all(part).await?;
     }
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await?;
-    Ok(answer)
+
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await?;
+    Ok(response)
 }

@@ -20,12 +20,13 @@ pub const GROUP: Group = Group {
 /// How many homes are recovered; `THERMIDOR_BENCH_RUNS` overrides it.
 const RECOVERIES: usize = 1;
 
-fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
-    let dir = tempfile::tempdir_in(&ground.scratch).context("make a folder")?;
+fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
+    let dir = tempfile::tempdir_in(&environment.scratch).context("make a folder")?;
     let rss = vault::runtime()?.block_on(crowd::peak_memory(&Vault::start(dir.path())?))?;
-    ground.log(format!("{} uploads at once: the vault took {rss:.1} MiB at most", crowd::UPLOADS));
+    environment.log(format!("{} uploads at once: the vault took {rss:.1} MiB at most", crowd::UPLOADS));
+
     let recoveries =
-        recovery::measure(ground, thermidor_tests::setting("THERMIDOR_BENCH_RUNS", RECOVERIES)?)?;
+        recovery::measure(environment, thermidor_tests::setting("THERMIDOR_BENCH_RUNS", RECOVERIES)?)?;
     Ok(vec![
         Figure::new("vault_rss", "MiB", rss, vec![rss]).with_goal(Bound::AtMost(vault::MEMORY_MAX_MIB)),
         Figure::new("recovery_seconds", "s", quantile(&recoveries, 0.5), recoveries),

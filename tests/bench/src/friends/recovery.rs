@@ -23,10 +23,12 @@ const SALON: &str = "salon";
 const CHALET: &str = "chalet";
 const USER: &str = "marie@maison.example";
 const PASSWORD: &str = "lavande-et-thym-7";
+
 /// The owner of the mail's files.
 const VMAIL: u32 = 5000;
+
 /// How long any step may take.
-const PATIENCE: Duration = Duration::from_secs(600);
+const STEP_TIMEOUT: Duration = Duration::from_secs(600);
 
 fn maison_yaml(address: &str) -> String {
     format!(
@@ -47,33 +49,38 @@ fn alpes_yaml(address: &str) -> String {
 
 /// Recovers a lost home `runs` times, each time on another empty machine, whose engine is running and has the images.
 /// Returns the seconds from `recover` to the first login that shows every message.
-pub fn measure(ground: &BenchEnvironment, runs: usize) -> Result<Vec<f64>> {
+pub fn measure(environment: &BenchEnvironment, runs: usize) -> Result<Vec<f64>> {
     let name = format!("bench-recovery-{}", std::process::id());
     let mut home = Home::new(Lab::new(&name, &[SALON], options(&home_images())?)?, SALON);
-    let words = found(ground, &mut home)?;
+    let words = found_and_back_up(environment, &mut home)?;
     home.lab.radiator(SALON)?.power_off()?;
-    let mut took = Vec::new();
+
+    let mut times_s = Vec::new();
     for run in 1..=runs {
         let bare = format!("neuf-{run}");
         home.lab.add(&bare)?.engine_ready()?;
         let seconds = recover(&mut home, &bare, &words)?;
-        ground.log(format!("recovery {run} of {runs}: {seconds:.1} s until {MESSAGES} messages are seen"));
-        took.push(seconds);
+        environment
+            .log(format!("recovery {run} of {runs}: {seconds:.1} s until {MESSAGES} messages are seen"));
+        times_s.push(seconds);
         home.lab.radiator(&bare)?.power_off()?;
     }
-    Ok(took)
+    Ok(times_s)
 }
 
 /// Founds a home with mail and backs it up to a friend; returns the words of its recovery kit.
-fn found(ground: &BenchEnvironment, home: &mut Home) -> Result<String> {
+fn found_and_back_up(environment: &BenchEnvironment, home: &mut Home) -> Result<String> {
     home.form()?;
     home.set_secret("mail/marie", PASSWORD)?;
     let yaml = maison_yaml(&home.lab.floating().to_string());
     home.apply(&without_backups(&yaml))?;
-    home.wait(PATIENCE.as_secs(), "mail to run", |s| s.runs_on("mail").is_some())?;
+    home.wait(STEP_TIMEOUT.as_secs(), "mail to run", |s| s.runs_on("mail").is_some())?;
+
     let bytes = fill(&home.lab.radiator(SALON)?.paths()?.volume("mail").join("mnt"))?;
-    ground.log(format!("{MESSAGES} messages, {} MB", bytes >> 20));
-    seen(home)?;
+    environment.log(format!("{MESSAGES} messages, {} MB", bytes >> 20));
+    wait_for_whole_inbox(home)?;
+
+    // A second home becomes the friend that keeps the backup.
     home.lab.add(CHALET)?.engine_ready()?;
     let alpes = alpes_yaml(&home.lab.radiator(CHALET)?.address().to_string());
     home.create_and_apply("alpes", CHALET, &alpes, "vault")?;
@@ -81,20 +88,21 @@ fn found(ground: &BenchEnvironment, home: &mut Home) -> Result<String> {
     home.befriend(CHALET, SALON, "maison")?;
     home.wait_for_only_friend(60, SALON)?;
     home.apply(&yaml)?;
-    let ask = |args: &[&str]| -> Result<String> {
-        let said = home.lab.radiator(SALON)?.thermidor(args, PATIENCE.as_secs())?;
-        let words = String::from_utf8_lossy(&said.stderr);
-        ensure!(said.status.success(), "`thermidor {}`: {words}", args.join(" "));
-        Ok(String::from_utf8(said.stdout)?)
+
+    let run_command = |args: &[&str]| -> Result<String> {
+        let output = home.lab.radiator(SALON)?.thermidor(args, STEP_TIMEOUT.as_secs())?;
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "`thermidor {}`: {stderr}", args.join(" "));
+        Ok(String::from_utf8(output.stdout)?)
     };
-    let words = ask(&["kit", "print", "-o", "words"])?;
-    ask(&["backup", "run"])?;
+    let words = run_command(&["kit", "print", "-o", "words"])?;
+    run_command(&["backup", "run"])?;
     Ok(words)
 }
 
 /// Writes messages into marie's inbox as Dovecot stores them; returns their total size.
 fn fill(volume: &Path) -> Result<u64> {
-    let mut drawn = StdRng::seed_from_u64(1789);
+    let mut rng = StdRng::seed_from_u64(1789);
     let mut dir = volume.join("boxes/marie");
     let mut folders = vec![dir.clone()];
     for below in ["Maildir", "cur"] {
@@ -108,9 +116,10 @@ fn fill(volume: &Path) -> Result<u64> {
         std::fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
         chown(folder, Some(VMAIL), Some(VMAIL))?;
     }
+
     let mut bytes = 0;
     for number in 0..MESSAGES {
-        let text = mail::message(number, &mut drawn);
+        let text = mail::message(number, &mut rng);
         bytes += text.len() as u64;
         let path = dir.join(format!("1790000000.M{number}P1.bench:2,S"));
         std::fs::write(&path, text).with_context(|| path.display().to_string())?;
@@ -121,21 +130,21 @@ fn fill(volume: &Path) -> Result<u64> {
 }
 
 /// Waits until a login shows the whole inbox.
-fn seen(home: &Home) -> Result<()> {
+fn wait_for_whole_inbox(home: &Home) -> Result<()> {
     let at = SocketAddr::from((home.lab.floating(), 993));
     let began = Instant::now();
     let all = format!("* {MESSAGES} EXISTS");
     loop {
-        let look = || -> Result<bool, ImapError> {
+        let is_whole = || -> Result<bool, ImapError> {
             let mut session = Imap::open(at, USER, PASSWORD)?;
             Ok(session.ask("SELECT INBOX")?.iter().any(|line| line.eq_ignore_ascii_case(&all)))
         };
-        let last = match home.lab.as_client(look)? {
+        let last = match home.lab.as_client(is_whole)? {
             Ok(true) => return Ok(()),
             Ok(false) => "some are missing".to_owned(),
-            Err(why) => format!("{why:?}"),
+            Err(error) => format!("{error:?}"),
         };
-        if began.elapsed() > PATIENCE {
+        if began.elapsed() > STEP_TIMEOUT {
             return Err(anyhow!("the inbox was never seen whole: {last}"));
         }
         std::thread::sleep(Duration::from_millis(50));
@@ -148,12 +157,13 @@ fn recover(home: &mut Home, bare: &str, words: &str) -> Result<f64> {
     let page = page.display().to_string();
     let listen = home.listener(bare)?;
     let friend = home.lab.radiator(CHALET)?.address().to_string();
+
     let began = Instant::now();
     let args =
         ["recover", "--yes", "--kit", &page, "--friend", &friend, "--radiator", SALON, "--listen", &listen];
     home.run_on(bare, &[&args[..], &["--others-are-unplugged"]].concat())?;
     home.start_units(bare, true)?;
     home.switch_to(bare);
-    seen(home)?;
+    wait_for_whole_inbox(home)?;
     Ok(began.elapsed().as_secs_f64())
 }

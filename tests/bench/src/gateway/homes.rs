@@ -27,6 +27,7 @@ impl GatewayHomes {
         let options = Options { routed: true, ..thermidor_tests::options(&[image])? };
         let name = |part: &str| format!("bench-{part}-{}", std::process::id());
         let internet = Internet::new(&name("internet"), &options)?;
+
         let home = |home: &str, radiator: &str, kind| -> Result<(Home, Line)> {
             let lab = Lab::new(&name(home), &[radiator], options.clone())?;
             let line = internet.attach(&lab, kind)?;
@@ -35,6 +36,7 @@ impl GatewayHomes {
         };
         let (mut porte, public_line) = home("porte", "vps", LineKind::Public)?;
         let (mut maison, closed_line) = home("maison", "salon", LineKind::Carrier)?;
+
         let public = public_line.address().to_string();
         let gateway = format!(
             "home: porte\nradiators: {{ vps: {{ heats: room, power: 10 }} }}\nvolumes: {{ vault: {{ size: 128m }} }}\n\
@@ -42,11 +44,14 @@ impl GatewayHomes {
              settings: {{ addresses: [ {public} ], lend: 32m, passes: {{ maison: [ {PORT} ] }} }}\n"
         );
         porte.create_and_apply("porte", "vps", &gateway, "vault")?;
+
         let closed = format!(
             "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nservices:\n  transfers:\n    \
              image: {IMAGE}\n    command: [ perl, /service.pl, \"{PORT}\" ]\n    ports: [ \"{PORT}:{PORT}\" ]\n"
         );
         maison.create_and_apply("maison", "salon", &closed, "transfers")?;
+
+        // The homes become friends, and the closed one names the other as its gateway.
         maison.run_here(&["friend", "accept", &porte.friends_code("vps")?, &public, "--yes"])?;
         porte.run_here(&["friend", "confirm", "maison", "--yes"])?;
         maison.apply(&format!("{closed}gateway: {{ via: porte, ports: [ {PORT} ] }}\n"))?;

@@ -31,40 +31,44 @@ pub const GROUP: Group = Group {
 
 const SSH: &str = "ssh -R";
 const RATHOLE: &str = "rathole 0.5 with Noise";
+
 /// What the home's line adds to a round trip while greetings are measured.
 const LINE_DELAY: Duration = Duration::from_millis(20);
-/// What the gateway may add to a greeting besides one round trip, ms.
+/// What the gateway may add to a greeting besides one round trip.
 const GREETING_AIM_MS: f64 = 5.0;
-/// The greetings of a turn, and the pause before each, in which a spare connection is replaced.
+/// The number of greetings in a turn.
 const GREETINGS: usize = 10;
-const PAUSE: Duration = Duration::from_millis(150);
+/// The delay before each greeting, in which a spare connection is replaced.
+const GREETING_DELAY: Duration = Duration::from_millis(150);
 
 /// The samples of the gateway, of ssh and of rathole.
 type SideSamples = [Vec<f64>; 3];
 
-fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     let homes = GatewayHomes::form()?;
     let entrances = [homes.entrance(), rivals::start_ssh(&homes)?, rivals::start_rathole(&homes)?];
     for at in entrances {
-        eventually("a greeting", || homes.internet.as_host(|| client::greeted(at))?.map(drop))?;
+        eventually("a greeting", || homes.internet.as_host(|| client::connect_until_greeted(at))?.map(drop))?;
     }
+
     let mut figures = Vec::new();
     for (direction, names) in
         [Direction::Download, Direction::Upload].into_iter().zip(GROUP.figures.chunks(2))
     {
         let turn = |at| homes.internet.as_host(|| client::gbit_per_second(at, direction))?;
-        let [ours, ssh, rathole] = in_rounds(ground, &format!("{direction:?}, Gbit/s"), entrances, turn)?;
+        let [ours, ssh, rathole] =
+            in_rounds(environment, &format!("{direction:?}, Gbit/s"), entrances, turn)?;
         figures.push(compared(names[0], "Gbit/s", &ours, SSH, &ssh)?.with_goal(Bound::RatioAtLeast(1.0)));
         figures.push(
             compared(names[1], "Gbit/s", &ours, RATHOLE, &rathole)?.with_goal(Bound::RatioAtLeast(0.8)),
         );
     }
-    figures.extend(greetings(ground, &homes, entrances)?);
+    figures.extend(greetings(environment, &homes, entrances)?);
     Ok(figures)
 }
 
 fn in_rounds(
-    ground: &BenchEnvironment,
+    environment: &BenchEnvironment,
     what: &str,
     entrances: [SocketAddr; 3],
     turn: impl Fn(SocketAddr) -> Result<f64>,
@@ -75,14 +79,14 @@ fn in_rounds(
             samples[side].push(turn(entrances[side]).with_context(|| format!("{what}: {name}"))?);
         }
         let [ours, ssh, rathole] = samples.each_ref().map(|side| side[round - 1]);
-        ground.log(format!("{what}, round {round}: {ours:.2}, ssh {ssh:.2}, rathole {rathole:.2}"));
+        environment.log(format!("{what}, round {round}: {ours:.2}, ssh {ssh:.2}, rathole {rathole:.2}"));
     }
     Ok(samples)
 }
 
 /// The time from connecting to the greeting, less that of a client beside the container.
 fn greetings(
-    ground: &BenchEnvironment,
+    environment: &BenchEnvironment,
     homes: &GatewayHomes,
     entrances: [SocketAddr; 3],
 ) -> Result<[Figure; 2]> {
@@ -90,13 +94,16 @@ fn greetings(
     let listener = homes.vps().on_network(|| TcpListener::bind(homes.public(0)))??;
     let vps = listener.local_addr()?;
     let container = homes.container()?;
+
     let round_trip_ms = homes.salon().on_network(|| median_ms(|| Ok(TcpStream::connect(vps)?)))??;
-    let direct_ms = homes.salon().on_network(|| median_ms(|| client::greeted(container)))??;
-    ground.log(format!(
+    let direct_ms = homes.salon().on_network(|| median_ms(|| client::connect_until_greeted(container)))??;
+    environment.log(format!(
         "a round trip to the gateway: {round_trip_ms:.2} ms; a greeting at home: {direct_ms:.2} ms"
     ));
-    let turn = |at| Ok(homes.internet.as_host(|| median_ms(|| client::greeted(at)))?? - direct_ms);
-    let [ours, ssh, rathole] = in_rounds(ground, "Added to a greeting, ms", entrances, turn)?;
+
+    let turn =
+        |at| Ok(homes.internet.as_host(|| median_ms(|| client::connect_until_greeted(at)))?? - direct_ms);
+    let [ours, ssh, rathole] = in_rounds(environment, "Added to a greeting, ms", entrances, turn)?;
     let aim = Bound::AtMost(((round_trip_ms + GREETING_AIM_MS) * 10.0).floor() / 10.0);
     Ok([
         compared("gateway_greeting_ssh", "ms", &ours, SSH, &ssh)?.with_goal(aim),
@@ -106,7 +113,7 @@ fn greetings(
 
 fn median_ms(connect: impl Fn() -> Result<TcpStream>) -> Result<f64> {
     let timed = |_| {
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(GREETING_DELAY);
         let began = Instant::now();
         connect().map(|_open| began.elapsed().as_secs_f64() * 1e3)
     };

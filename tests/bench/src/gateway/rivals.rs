@@ -19,12 +19,13 @@ const RATHOLE_PORTS: [u16; 2] = [2300, 2301];
 /// sshd needs a user for its unprivileged part, and one to log in. Only the VPS sees them.
 const SSH_USERS: &str = "sshd:*:64998:65534::/run/sshd:/bin/false\ntunnel:*:64999:65534::/:/bin/false\n";
 
-/// Returns where the internet reaches the service. OpenSSH chooses its default cipher.
+/// Starts `ssh -R` with OpenSSH's default cipher. Returns where the internet reaches the service.
 pub fn start_ssh(homes: &GatewayHomes) -> Result<SocketAddr> {
     let vps = homes.vps();
     let salon = homes.salon();
     let [control, entrance] = SSH_PORTS.map(|port| homes.public(port));
     let dir = vps.dir().display();
+
     let prepare = format!(
         "for key in host user; do ssh-keygen -q -t ed25519 -N '' -f {dir}/$key; done\n\
          mkdir /run/sshd; cp {dir}/user.pub /run/sshd.keys; chmod 644 /run/sshd.keys\n\
@@ -33,12 +34,14 @@ pub fn start_ssh(homes: &GatewayHomes) -> Result<SocketAddr> {
          echo \"vps $(cat {dir}/host.pub)\" >{dir}/known_hosts"
     );
     vps.run("sh", &["-ec", &prepare])?;
+
     let server = format!(
         "-D -e -f /dev/null -h {dir}/host -o ListenAddress={control} -o PidFile=none -o GatewayPorts=yes \
          -o AuthorizedKeysFile=/run/sshd.keys -o StrictModes=no -o PasswordAuthentication=no"
     );
     start(vps, &pinned_program("sshd")?, &server)?;
     wait_for_port(homes, control)?;
+
     let client = format!(
         "-N -F /dev/null -i {dir}/user -o BatchMode=yes -o HostKeyAlias=vps -o UserKnownHostsFile={dir}/known_hosts \
          -o ExitOnForwardFailure=yes -R {}:{} -p {} tunnel@{}",
@@ -49,17 +52,19 @@ pub fn start_ssh(homes: &GatewayHomes) -> Result<SocketAddr> {
     );
     start(salon, Path::new("ssh"), &client)?;
     wait_for_port(homes, entrance)?;
+
     raise_priority(vps, "sshd")?;
     raise_priority(salon, "ssh")?;
     Ok(entrance)
 }
 
-/// The same with rathole's default pattern of Noise.
+/// Starts rathole with its default pattern of Noise. Returns where the internet reaches the service.
 pub fn start_rathole(homes: &GatewayHomes) -> Result<SocketAddr> {
     let program = pinned_program("rathole")?;
     let [control, entrance] = RATHOLE_PORTS.map(|port| homes.public(port));
     let keys = output(Command::new(&program).arg("--genkey"))?;
     let key = |title: &str| keys.lines().skip_while(|line| *line != title).nth(1).context("rathole's key");
+
     let ends = [
         (
             homes.vps(),
@@ -76,21 +81,25 @@ pub fn start_rathole(homes: &GatewayHomes) -> Result<SocketAddr> {
             ("local_addr", homes.container()?),
         ),
     ];
-    for (machine, end, control_is, (key_is, key), (service_is, service)) in ends {
+    for (machine, end, control_option, (key_option, key), (service_option, service)) in ends {
         let file = machine.dir().join("rathole.toml");
         let settings = format!(
-            "[{end}]\n{control_is} = \"{control}\"\ndefault_token = \"lab\"\n[{end}.transport]\ntype = \"noise\"\n\
-             [{end}.transport.noise]\n{key_is} = \"{key}\"\n[{end}.services.transfers]\n{service_is} = \"{service}\"\n"
+            "[{end}]\n{control_option} = \"{control}\"\ndefault_token = \"lab\"\n[{end}.transport]\ntype = \"noise\"\n\
+             [{end}.transport.noise]\n{key_option} = \"{key}\"\n[{end}.services.transfers]\n{service_option} = \"{service}\"\n"
         );
         std::fs::write(&file, settings)?;
         start(machine, &program, &file.to_string_lossy())?;
     }
+
     wait_for_port(homes, entrance)?;
-    [homes.vps(), homes.salon()].into_iter().try_for_each(|machine| raise_priority(machine, "rathole"))?;
+    for machine in [homes.vps(), homes.salon()] {
+        raise_priority(machine, "rathole")?;
+    }
     Ok(entrance)
 }
 
-/// At the nice value that Thermidor's processes give themselves. The output goes to the machine's logs.
+/// Starts a program at the nice value that Thermidor's processes give themselves.
+/// Its output goes to the machine's logs.
 fn start(machine: &Radiator, program: &Path, args: &str) -> Result<()> {
     let name = program.file_name().context("a program has a name")?.to_string_lossy();
     let nice = priority::OTHERS;
@@ -105,14 +114,14 @@ fn wait_for_port(homes: &GatewayHomes, at: SocketAddr) -> Result<()> {
     })
 }
 
-/// Thermidor's processes also raise their sessions' priority.
+/// Raises the priority of a program's sessions, as Thermidor's processes do for theirs.
 fn raise_priority(machine: &Radiator, program: &str) -> Result<()> {
     // sshd writes its title, with a colon, over its arguments.
-    let is_it = |words: &[String]| {
-        let name = words.first().and_then(|first| first.split([':', ' ']).next()?.rsplit('/').next());
+    let is_program = |args: &[String]| {
+        let name = args.first().and_then(|first| first.split([':', ' ']).next()?.rsplit('/').next());
         name == Some(program)
     };
-    for pid in machine.pids_where(is_it) {
+    for pid in machine.pids_where(is_program) {
         match std::fs::write(format!("/proc/{pid}/autogroup"), priority::OTHERS.to_string()) {
             // The kernel does not group by session, or the process has ended.
             Err(e) if e.kind() == ErrorKind::NotFound => {}

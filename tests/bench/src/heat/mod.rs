@@ -46,15 +46,16 @@ const HOME: &str = include_str!("../../../../examples/home-simulated.yaml");
 /// How often the year is simulated.
 const YEARS: usize = 5;
 
-fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     let wanted = GROUP.wanted_figures()?;
     let weather = WeatherYear::parse(WEATHER).map_err(anyhow::Error::msg)?;
+
     let mut figures = room(&weather);
     figures.extend(heater(&weather));
     figures.extend(year(&weather)?);
     for work in &processors::WORKS {
         if work.figures.iter().any(|name| wanted.contains(name)) {
-            figures.extend(processors::measure(ground, work)?);
+            figures.extend(processors::measure(environment, work)?);
         }
     }
     figures.retain(|figure| wanted.contains(&figure.name));
@@ -69,16 +70,17 @@ fn exact(name: &'static str, unit: &'static str, value: f64) -> Figure {
 fn room(weather: &WeatherYear) -> Vec<Figure> {
     let ours = RoomTrial::default().run(weather.hours());
     let mornings = RoomTrial { night_setback: true, ..RoomTrial::default() }.run(weather.hours());
-    let beside = |name, other, rule| {
+    let with_baseline_of = |name, other, rule| {
         let theirs = RoomTrial { rule, ..RoomTrial::default() }.run(weather.hours()).under_kh;
         exact(name, "K·h", ours.under_kh).with_baseline(other, theirs, vec![theirs])
     };
+
     let missed = |share: f64| 100.0 * (1.0 - share);
     vec![
-        beside("room_under_hysteresis", "hysteresis", ControlRule::Hysteresis)
+        with_baseline_of("room_under_hysteresis", "hysteresis", ControlRule::Hysteresis)
             .with_requirement(Bound::AtMost(302.0)),
-        beside("room_under_tpi", "TPI", ControlRule::Tpi),
-        beside("room_under_qarnot", "Qarnot's rule", ControlRule::Qarnot),
+        with_baseline_of("room_under_tpi", "TPI", ControlRule::Tpi),
+        with_baseline_of("room_under_qarnot", "Qarnot's rule", ControlRule::Qarnot),
         exact("room_outside_band", "%", missed(ours.within_share)).with_requirement(Bound::AtMost(5.0)),
         exact("room_not_on_time", "%", missed(mornings.on_time_share()))
             .with_requirement(Bound::AtMost(10.0)),
@@ -91,21 +93,22 @@ fn heater(weather: &WeatherYear) -> [Figure; 3] {
     let trial = DeviceTrial::mini_pc(RoomTrial { massive: true, ..RoomTrial::default() }, Thermometer::USUAL);
     let ours = trial.regulated(weather.hours());
     let theirs = trial.with_hysteresis(weather.hours());
-    let beside = |name, unit, of: fn(&DeviceFigures) -> f64| {
+    let with_baseline_of = |name, unit, of: fn(&DeviceFigures) -> f64| {
         exact(name, unit, of(&ours)).with_baseline("hysteresis", of(&theirs), vec![of(&theirs)])
     };
     [
-        beside("heater_under", "K·h", |it| it.under_kh)
+        with_baseline_of("heater_under", "K·h", |device| device.under_kh)
             .with_requirement(Bound::AtMost(0.7 * theirs.under_kh)),
-        beside("heater_switchings", "1/a", |it| it.switchings.into())
+        with_baseline_of("heater_switchings", "1/a", |device| device.switchings.into())
             .with_requirement(Bound::AtMost(theirs.switchings.into())),
-        beside("heater_energy", "kWh", |it| it.kwh),
+        with_baseline_of("heater_energy", "kWh", |device| device.kwh),
     ]
 }
 
 fn year(weather: &WeatherYear) -> Result<Vec<Figure>> {
     let (spec, _) = parse(HOME, "home-simulated.yaml", &BTreeMap::new(), &no_files)
         .map_err(|errors| anyhow!("{}", errors.render(false)))?;
+
     let mut seconds = Vec::new();
     let mut totals = HomeTotals::default();
     for _ in 0..YEARS {
@@ -113,6 +116,7 @@ fn year(weather: &WeatherYear) -> Result<Vec<Figure>> {
         totals = simulate(&Scenario::new(&spec, weather), Heating::AsDeclared)?;
         seconds.push(began.elapsed().as_secs_f64());
     }
+
     Ok(vec![
         Figure::new("year_seconds", "s", quantile(&seconds, 0.5), seconds).with_goal(Bound::AtMost(1.0)),
         exact("year_moves_max", "1/d", totals.most_moves_in_a_day as f64)

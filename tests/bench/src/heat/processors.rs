@@ -13,25 +13,25 @@ use thermidor_lab::home::Home;
 use thermidor_lab::{Lab, Radiator, home_images};
 use thermidor_tests::{options, setting};
 
-/// How long all steps are measured together, s; `THERMIDOR_BENCH_HEAT_S` overrides it.
+/// How long all steps are measured together; `THERMIDOR_BENCH_HEAT_S` overrides it.
 const HEAT_S: u64 = 600;
 /// The steps, as shares of the full power.
 const SHARES: [f64; 5] = [0.2, 0.4, 0.6, 0.8, 1.0];
-/// Pause after a change, before the power counts.
-const SETTLE: Duration = Duration::from_secs(10);
+/// The time from a change until the power counts.
+const SETTLE_DELAY: Duration = Duration::from_secs(10);
 /// How long the service is measured without filler, at most.
-const WITHOUT: Duration = Duration::from_secs(30);
+const BASELINE_DURATION_MAX: Duration = Duration::from_secs(30);
 
-/// The full power of a machine without energy counters, W.
+/// The full power of a machine without energy counters.
 const NOMINAL_W: f64 = 100.0;
-const FULL_LOAD: Duration = Duration::from_secs(3);
+const FULL_LOAD_DURATION: Duration = Duration::from_secs(3);
 
 /// A service is not throttled during its start.
-const START: Duration = Duration::from_secs(35);
+const START_DELAY: Duration = Duration::from_secs(35);
 
 const RADIATOR: &str = "salon";
-/// The service is asked so often for so many lines.
-const ASK_EVERY: Duration = Duration::from_millis(100);
+/// How often a client requests the service's [`LINES`] lines.
+const REQUEST_INTERVAL: Duration = Duration::from_millis(100);
 const LINES: usize = 500;
 
 /// What makes the heat.
@@ -40,7 +40,7 @@ pub struct Work {
     entry: &'static str,
     /// Its entry in `services:`, if it has one.
     service: &'static str,
-    /// The error of the power, the service's median latency, and its 99th hundredth.
+    /// The names of the figures for the power's error, the service's median latency, and its 99th percentile.
     pub figures: [&'static str; 3],
 }
 
@@ -55,10 +55,11 @@ pub const WORKS: [Work; 2] = [
     Work { entry: "load", service: "", figures: ["load_power_error", "load_latency", "load_latency_p99"] },
 ];
 
-pub fn measure(ground: &BenchEnvironment, work: &Work) -> Result<Vec<Figure>> {
+pub fn measure(environment: &BenchEnvironment, work: &Work) -> Result<Vec<Figure>> {
     let step = Duration::from_secs(setting("THERMIDOR_BENCH_HEAT_S", HEAT_S)?) / SHARES.len() as u32;
     ensure!(step >= Duration::from_secs(1), "THERMIDOR_BENCH_HEAT_S must be at least {}", SHARES.len());
     let full_w = full_power()?;
+
     let lab = Lab::new(&format!("bench-heat-{}", std::process::id()), &[RADIATOR], options(&home_images())?)?;
     lab.engines_ready()?;
     let mut home = Home::new(lab, RADIATOR);
@@ -68,25 +69,28 @@ pub fn measure(ground: &BenchEnvironment, work: &Work) -> Result<Vec<Figure>> {
     radiator.on_network(|| write_lines(service))??;
     let _siblings = SiblingGroup::enter(radiator)?;
 
-    let without_ms = ask(radiator, service, step.min(WITHOUT))?;
+    let without_ms = measure_latencies(radiator, service, step.min(BASELINE_DURATION_MAX))?;
     if !work.service.is_empty() {
         home.apply(&yaml(full_w, Some((work, full_w))))?;
-        std::thread::sleep(START);
+        std::thread::sleep(START_DELAY);
     }
+
     let mut errors = Vec::new();
     let mut with_ms = Vec::new();
     for share in SHARES {
         let wanted_w = share * full_w;
         home.apply(&yaml(full_w, Some((work, wanted_w))))?;
-        ask(radiator, service, SETTLE)?;
-        let (measured_w, latencies_ms) = power_during(full_w, || ask(radiator, service, step))?;
+        measure_latencies(radiator, service, SETTLE_DELAY)?;
+        let (measured_w, latencies_ms) = power_during(full_w, || measure_latencies(radiator, service, step))?;
+
         let median_ms = quantile(&latencies_ms, 0.5);
-        ground
+        environment
             .log(format!("{wanted_w:.1} W wanted, {measured_w:.1} W measured; answers in {median_ms:.2} ms"));
-        ground.log(format!("99 of 100 answers within {:.2} ms", quantile(&latencies_ms, 0.99)));
+        environment.log(format!("99 of 100 answers within {:.2} ms", quantile(&latencies_ms, 0.99)));
         errors.push(100.0 * (measured_w / wanted_w - 1.0).abs());
         with_ms.extend(latencies_ms);
     }
+
     let latency = |name, share| {
         Figure::new(name, "ms", quantile(&with_ms, share), with_ms.clone()).with_baseline(
             "without filler",
@@ -119,8 +123,8 @@ fn yaml(full_w: f64, heating: Option<(&Work, f64)>) -> String {
 fn power_during<T>(declared_w: f64, act: impl FnOnce() -> Result<T>) -> Result<(f64, T)> {
     let mut meter = PowerMeter::of_this_machine();
     meter.sample(declared_w, Instant::now())?;
-    let done = act()?;
-    Ok((meter.sample(declared_w, Instant::now())?.context("no time has passed")?.watts, done))
+    let result = act()?;
+    Ok((meter.sample(declared_w, Instant::now())?.context("no time has passed")?.watts, result))
 }
 
 fn full_power() -> Result<f64> {
@@ -129,7 +133,7 @@ fn full_power() -> Result<f64> {
     let keep_all_busy = || {
         std::thread::scope(|threads| {
             for _ in 0..cores {
-                threads.spawn(|| while began.elapsed() < FULL_LOAD {});
+                threads.spawn(|| while began.elapsed() < FULL_LOAD_DURATION {});
             }
         });
         Ok(())
@@ -143,16 +147,16 @@ fn write_lines(service: SocketAddr) -> Result<()> {
         .try_for_each(|line| record.put(&line.to_string()).map_err(|e| anyhow!("writing a line: {e:?}")))
 }
 
-/// Keeps the service busy for this time, and returns how long each answer took, ms.
-fn ask(radiator: &Radiator, service: SocketAddr, time: Duration) -> Result<Vec<f64>> {
+/// Keeps the service busy for this time, and returns how long each response took in milliseconds.
+fn measure_latencies(radiator: &Radiator, service: SocketAddr, time: Duration) -> Result<Vec<f64>> {
     radiator.on_network(|| {
         let began = Instant::now();
         let mut latencies_ms = Vec::new();
         while began.elapsed() < time {
-            let asked = Instant::now();
+            let requested = Instant::now();
             ensure!(record::list(service)?.len() == LINES, "the service has lost lines");
-            latencies_ms.push(asked.elapsed().as_secs_f64() * 1e3);
-            std::thread::sleep(ASK_EVERY.saturating_sub(asked.elapsed()));
+            latencies_ms.push(requested.elapsed().as_secs_f64() * 1e3);
+            std::thread::sleep(REQUEST_INTERVAL.saturating_sub(requested.elapsed()));
         }
         Ok(latencies_ms)
     })?

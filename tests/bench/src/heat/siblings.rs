@@ -14,10 +14,12 @@ const ROOT: &str = "/sys/fs/cgroup/cpu";
 pub struct SiblingGroup(PathBuf);
 
 impl SiblingGroup {
-    /// `None` with control groups of version 2, where this thread would end with the lab.
+    /// Creates the group and enters it. Returns `None` with control groups of version 2, where this thread would
+    /// end with the lab.
     pub fn enter(radiator: &Radiator) -> Result<Option<Self>> {
         let container = radiator.pids_where(|_| true).into_iter().find_map(|pid| cgroup_of(pid).ok());
         let Cgroup::V1 { freezer, .. } = container.context("no container runs")? else { return Ok(None) };
+
         let group = Self(CpuGroup::of_container(&freezer).folder().with_file_name("units"));
         fs::create_dir(&group.0).with_context(|| format!("create {}", group.0.display()))?;
         for pid in ["ingress", "volume-process"].into_iter().flat_map(|verb| radiator.pids_of(verb)) {
@@ -31,7 +33,7 @@ impl SiblingGroup {
 impl Drop for SiblingGroup {
     fn drop(&mut self) {
         for thread in fs::read_to_string(self.0.join("tasks")).unwrap_or_default().lines() {
-            // It may have ended; if it stays, the removal fails.
+            // The thread may have ended; if it stays, the removal fails.
             fs::write(Path::new(ROOT).join("tasks"), thread).ok();
         }
         if let Err(e) = fs::remove_dir(&self.0) {

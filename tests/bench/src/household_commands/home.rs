@@ -42,9 +42,9 @@ pub struct GrowingHome {
 }
 
 impl GrowingHome {
-    /// Forms it with mail, `photos` and the first backup.
-    pub fn form(ground: &BenchEnvironment) -> Result<Self> {
-        let programs = ground.thermidor.parent().context("the program is in no folder")?;
+    /// Forms the home with mail, `photos` and the first backup.
+    pub fn form(environment: &BenchEnvironment) -> Result<Self> {
+        let programs = environment.thermidor.parent().context("the program is in no folder")?;
         let search_path = format!("{}:{}", programs.display(), std::env::var("PATH").context("read PATH")?);
         let formed = Self { provider: ProviderHome::form("bench-commands", None)?, scale: 0, search_path };
         let provider = &formed.provider;
@@ -78,9 +78,9 @@ impl GrowingHome {
     }
 
     /// Adds what a home of this scale has more, and waits until it is at rest.
-    pub fn grow(&mut self, ground: &BenchEnvironment, scale: u32) -> Result<()> {
+    pub fn grow(&mut self, environment: &BenchEnvironment, scale: u32) -> Result<()> {
         let began = Instant::now();
-        let report = |what: &str| ground.log(format!("{what} after {} s", began.elapsed().as_secs()));
+        let report = |what: &str| environment.log(format!("{what} after {} s", began.elapsed().as_secs()));
         // The home is formed with one app and one backup.
         let new_numbers = |usual: u32| (usual * self.scale).max(1)..usual * scale;
 
@@ -109,7 +109,7 @@ impl GrowingHome {
         Ok(())
     }
 
-    /// It asks the daemon itself, because the command would wait for the mail server after each account.
+    /// Adds the accounts through the daemon, because the command would wait for the mail server after each one.
     fn add_accounts(&self, numbers: Range<u32>) -> Result<()> {
         let paths = self.seat()?.paths()?;
         for number in numbers {
@@ -175,9 +175,9 @@ impl GrowingHome {
             command.args(["sh", "-c", &line.text]);
         }
 
-        let ended = output_and_status(&mut command)?;
-        let text = String::from_utf8_lossy(&[ended.stdout, ended.stderr].concat()).into_owned();
-        ensure!(ended.status.success(), "{}: {text}", ended.status);
+        let result = output_and_status(&mut command)?;
+        let text = String::from_utf8_lossy(&[result.stdout, result.stderr].concat()).into_owned();
+        ensure!(result.status.success(), "{}: {text}", result.status);
         Ok(text)
     }
 

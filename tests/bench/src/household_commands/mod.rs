@@ -36,7 +36,7 @@ pub const GROUP: Group = Group {
 const SCALES: &str = "1,10";
 /// A daemon returns its free memory every 30 s.
 const MEMORY_DELAY: Duration = Duration::from_secs(32);
-const ANSWER_AIM: Bound = Bound::AtMost(1.0);
+const RESPONSE_AIM: Bound = Bound::AtMost(1.0);
 const MB_PER_MIB: f64 = 1.048_576;
 
 /// What was measured at one size.
@@ -50,25 +50,25 @@ struct ScaleResults {
     memory: Option<HomeMemory>,
 }
 
-/// One value for each radiator, MB.
+/// The memory of each radiator, in MB.
 struct HomeMemory {
     per_volume: Vec<f64>,
     daemon_before: Vec<f64>,
     daemon_after: Vec<f64>,
 }
 
-/// What fails lacks its figure, which fails the group after the others were stored.
-fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+/// A measurement that fails lacks its figure, which fails the group after the other figures were stored.
+fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     let wanted = GROUP.wanted_figures()?;
     let script = CommandScript::read()?;
     let scales = parse_scales(&setting("THERMIDOR_BENCH_HOME_SCALES", SCALES.to_owned())?)?;
 
-    let mut home = GrowingHome::form(ground)?;
+    let mut home = GrowingHome::form(environment)?;
     let mut results = Vec::new();
     for scale in scales {
-        ground.log(format!("the home at {scale} times the usual size:"));
-        let grown = home.grow(ground, scale);
-        match grown.and_then(|()| measure_scale(ground, &home, &script, &wanted, scale)) {
+        environment.log(format!("the home at {scale} times the usual size:"));
+        let grown = home.grow(environment, scale);
+        match grown.and_then(|()| measure_scale(environment, &home, &script, &wanted, scale)) {
             Ok(measured) => results.push(measured),
             Err(error) => {
                 println!("{}", table(&script, &results));
@@ -78,7 +78,9 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     }
 
     println!("{}", table(&script, &results));
-    script.untimed.iter().for_each(|line| ground.log(format!("not timed here: {line}")));
+    for line in &script.untimed {
+        environment.log(format!("not timed here: {line}"));
+    }
     let mut figures = figures(&script, &results);
     figures.retain(|figure| wanted.contains(&figure.name));
     Ok(figures)
@@ -93,7 +95,7 @@ fn parse_scales(list: &str) -> Result<Vec<u32>> {
 }
 
 fn measure_scale(
-    ground: &BenchEnvironment,
+    environment: &BenchEnvironment,
     home: &GrowingHome,
     script: &CommandScript,
     wanted: &[&str],
@@ -106,21 +108,21 @@ fn measure_scale(
     let shell = |line: &ScriptLine| home.run(line);
 
     let daemon_before = daemon_memory(home)?;
-    results.time_section(ground, script, ScriptSection::History, rounds, shell);
+    results.time_section(environment, script, ScriptSection::History, rounds, shell);
     if wants_memory || wants_changes {
-        results.time_section(ground, script, ScriptSection::Restore, 1, shell);
+        results.time_section(environment, script, ScriptSection::Restore, 1, shell);
     }
     let restored = Instant::now();
 
     if wanted.contains(&"commands_slowest_read") {
-        results.time_section(ground, script, ScriptSection::Read, rounds, shell);
+        results.time_section(environment, script, ScriptSection::Read, rounds, shell);
     }
     if wanted.contains(&"commands_slowest_screen") {
         match home.log_in() {
-            Ok(browser) => results.time_section(ground, script, ScriptSection::Screen, rounds, |line| {
-                let answer = browser.get(&line.text)?;
-                ensure!(answer.status == 200, "{}: {}", answer.status, answer.body);
-                Ok(answer.body)
+            Ok(browser) => results.time_section(environment, script, ScriptSection::Screen, rounds, |line| {
+                let response = browser.get(&line.text)?;
+                ensure!(response.status == 200, "{}: {}", response.status, response.body);
+                Ok(response.body)
             }),
             Err(error) => eprintln!("can't log in to the page: {error:#}"),
         }
@@ -128,13 +130,13 @@ fn measure_scale(
 
     if wants_memory {
         std::thread::sleep(MEMORY_DELAY.saturating_sub(restored.elapsed()));
-        match home_memory(ground, home, daemon_before) {
+        match home_memory(environment, home, daemon_before) {
             Ok(memory) => results.memory = Some(memory),
             Err(error) => eprintln!("can't measure the memory: {error:#}"),
         }
     }
     if wants_changes {
-        results.time_section(ground, script, ScriptSection::Change, 1, shell);
+        results.time_section(environment, script, ScriptSection::Change, 1, shell);
     }
     Ok(results)
 }
@@ -143,7 +145,7 @@ impl ScaleResults {
     /// Times a section's lines, and goes on after one that fails. `run` returns a line's output.
     fn time_section(
         &mut self,
-        ground: &BenchEnvironment,
+        environment: &BenchEnvironment,
         script: &CommandScript,
         section: ScriptSection,
         rounds: usize,
@@ -161,7 +163,7 @@ impl ScaleResults {
             let rounds = if line.is_timed { rounds } else { 1 };
             match (0..rounds).map(|_| time(line)).collect::<Result<Vec<f64>>>() {
                 Ok(seconds) if line.is_timed => {
-                    ground.log(format!("{} s: {}", median_text(&seconds), line.text));
+                    environment.log(format!("{} s: {}", median_text(&seconds), line.text));
                     self.times.insert(index, seconds);
                 }
                 Ok(_) => {}
@@ -187,9 +189,13 @@ fn daemon_memory(home: &GrowingHome) -> Result<Vec<f64>> {
     Ok(usages.iter().map(|usage| usage.memory_mib * MB_PER_MIB).collect())
 }
 
-fn home_memory(ground: &BenchEnvironment, home: &GrowingHome, daemon_before: Vec<f64>) -> Result<HomeMemory> {
+fn home_memory(
+    environment: &BenchEnvironment,
+    home: &GrowingHome,
+    daemon_before: Vec<f64>,
+) -> Result<HomeMemory> {
     let daemon_after = daemon_memory(home)?;
-    ground.log(format!(
+    environment.log(format!(
         "the daemons have {daemon_before:.1?} MB before the restore, and {daemon_after:.1?} after"
     ));
 
@@ -200,12 +206,12 @@ fn home_memory(ground: &BenchEnvironment, home: &GrowingHome, daemon_before: Vec
         ensure!(volumes > 0, "{} has no volume", radiator.name());
         let each_mb = usage.memory_mib * MB_PER_MIB / volumes as f64;
         let watchdogs = usage.each.len().saturating_sub(volumes);
-        ground.log(format!(
+        environment.log(format!(
             "{}: {volumes} volumes, {watchdogs} with a watchdog, {each_mb:.1} MB each",
             radiator.name()
         ));
         for process in usage.each.first().into_iter().chain(usage.each.last()) {
-            ground.log(format!("  {process}"));
+            environment.log(format!("  {process}"));
         }
         per_volume.push(each_mb);
     }
@@ -226,12 +232,13 @@ fn table(script: &CommandScript, results: &[ScaleResults]) -> Table {
     let (Some(small), Some(large)) = (results.first(), results.last()) else { return table };
 
     let mut header = vec!["command or screen".to_owned()];
-    header.extend(results.iter().map(|it| format!("s at size {}", it.scale)));
+    header.extend(results.iter().map(|result| format!("s at size {}", result.scale)));
     header.push("ratio".to_owned());
     table.set_header(header);
 
     for index in slowest_first(large) {
-        let cell = |it: &ScaleResults| it.times.get(&index).map_or("failed".to_owned(), |s| median_text(s));
+        let cell =
+            |result: &ScaleResults| result.times.get(&index).map_or("failed".to_owned(), |s| median_text(s));
         let ratio = large.median(index).zip(small.median(index)).map(|(more, less)| number(more / less));
         let mut row = vec![script.lines[index].text.clone()];
         row.extend(results.iter().map(cell));
@@ -250,7 +257,7 @@ fn figures(script: &CommandScript, results: &[ScaleResults]) -> Vec<Figure> {
 
     // `share` is the quantile of the rounds that counts.
     let slowest = |name: &'static str, section: ScriptSection, share: f64| -> Option<Figure> {
-        if results.iter().any(|it| it.failed.contains(&section)) {
+        if results.iter().any(|result| result.failed.contains(&section)) {
             return None;
         }
         let index = slowest_first(large).into_iter().find(|index| script.lines[*index].section == section)?;
@@ -260,23 +267,29 @@ fn figures(script: &CommandScript, results: &[ScaleResults]) -> Vec<Figure> {
         let before = small.times.get(&index)?;
         Some(figure.with_baseline(&format!("size {}", small.scale), quantile(before, share), before.clone()))
     };
-    let answers = [
+    let responses = [
         // The first round counts too, in which nothing is cached.
         slowest("commands_backup_ls", ScriptSection::History, 1.0),
         slowest("commands_slowest_read", ScriptSection::Read, 0.5),
         slowest("commands_slowest_screen", ScriptSection::Screen, 0.5),
     ];
-    let mut figures: Vec<Figure> = answers.into_iter().flatten().map(|it| it.with_goal(ANSWER_AIM)).collect();
+    let mut figures: Vec<Figure> =
+        responses.into_iter().flatten().map(|it| it.with_goal(RESPONSE_AIM)).collect();
     figures.extend(slowest("commands_slowest_change", ScriptSection::Change, 0.5));
+    figures.extend(memory_figures(large, small));
+    figures
+}
 
+fn memory_figures(large: &ScaleResults, small: Option<&ScaleResults>) -> Vec<Figure> {
+    let mut figures = Vec::new();
     let Some(memory) = &large.memory else { return figures };
-    let most = |values: &[f64]| quantile(values, 1.0);
+    let max = |values: &[f64]| quantile(values, 1.0);
     let mut volume =
-        Figure::new("commands_memory_volume", "MB", most(&memory.per_volume), memory.per_volume.clone());
+        Figure::new("commands_memory_volume", "MB", max(&memory.per_volume), memory.per_volume.clone());
     if let Some(small) = small
         && let Some(HomeMemory { per_volume, .. }) = &small.memory
     {
-        volume = volume.with_baseline(&format!("size {}", small.scale), most(per_volume), per_volume.clone());
+        volume = volume.with_baseline(&format!("size {}", small.scale), max(per_volume), per_volume.clone());
     }
     figures.push(volume.with_goal(Bound::AtMost(5.0)));
 
@@ -284,12 +297,12 @@ fn figures(script: &CommandScript, results: &[ScaleResults]) -> Vec<Figure> {
         let daemon = Figure::new(
             "commands_memory_daemon",
             "MB",
-            most(&memory.daemon_after),
+            max(&memory.daemon_after),
             memory.daemon_after.clone(),
         )
         .with_baseline(
             "before the restore",
-            most(&memory.daemon_before),
+            max(&memory.daemon_before),
             memory.daemon_before.clone(),
         );
         figures.push(daemon.with_goal(Bound::RatioAtMost(1.2)));

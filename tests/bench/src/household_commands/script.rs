@@ -21,7 +21,7 @@ pub struct ScriptLine {
     pub section: ScriptSection,
     /// A line for the shell, or the path of a screen.
     pub text: String,
-    /// What its output must contain.
+    /// What the line's output must contain.
     pub expected: String,
     pub is_timed: bool,
 }
@@ -69,7 +69,7 @@ impl CommandScript {
         Ok(script)
     }
 
-    /// Those of the commands that are neither timed nor named as untimed.
+    /// Returns the commands that are neither timed nor named as untimed.
     fn missing<'a>(&self, commands: &[&'a str]) -> Vec<&'a str> {
         let is_timed = |command: &str| {
             let call = format!("thermidor {command} ");

@@ -1,4 +1,4 @@
-//! The service behind both proxies, and its client. A request names the length of its answer and the byte that fills it.
+//! The service behind both proxies, and its client. A request names its response's length and the byte that fills it.
 
 use anyhow::{Context, Result, ensure};
 use std::io::{self, ErrorKind, Read, Write};
@@ -6,28 +6,28 @@ use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Length of a request, and of a small answer, bytes.
+/// The length of a request, and of a small response, in bytes.
 pub const SMALL: usize = 64;
-/// The most that one call reads or writes, bytes.
-const BLOCK: usize = 256 << 10;
+/// The most that one call reads or writes.
+const BLOCK_BYTES: usize = 256 << 10;
 /// How many connections are served at once, each by a thread that exists already.
 const THREADS: usize = 32;
-/// How long a client waits for a part of its answer.
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+/// How long a client waits for a part of its response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Accepts connections until it is dropped.
-pub struct AnswerServer(Arc<TcpListener>);
+pub struct BackendServer(Arc<TcpListener>);
 
-impl AnswerServer {
+impl BackendServer {
     pub fn start(port: u16) -> Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).context("listen as the backend")?;
         let listener = Arc::new(listener);
         for _ in 0..THREADS {
             let listener = listener.clone();
             std::thread::spawn(move || {
-                let mut block = vec![0; BLOCK];
+                let mut block = vec![0; BLOCK_BYTES];
                 while let Ok((stream, _)) = listener.accept() {
-                    answer(stream, &mut block).unwrap_or_else(|e| eprintln!("the backend can't answer: {e}"));
+                    serve(stream, &mut block).unwrap_or_else(|e| eprintln!("the backend can't answer: {e}"));
                 }
             });
         }
@@ -35,7 +35,7 @@ impl AnswerServer {
     }
 }
 
-impl Drop for AnswerServer {
+impl Drop for BackendServer {
     fn drop(&mut self) {
         // Every `accept` fails then.
         let ended = rustix::net::shutdown(&*self.0, rustix::net::Shutdown::Both);
@@ -43,7 +43,7 @@ impl Drop for AnswerServer {
     }
 }
 
-fn answer(mut stream: TcpStream, block: &mut [u8]) -> io::Result<()> {
+fn serve(mut stream: TcpStream, block: &mut [u8]) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let mut request = [0; SMALL];
     loop {
@@ -53,44 +53,50 @@ fn answer(mut stream: TcpStream, block: &mut [u8]) -> io::Result<()> {
             }
             read => read?,
         }
-        let mut left = u32::from_le_bytes([request[0], request[1], request[2], request[3]]) as usize;
-        block[..left.min(BLOCK)].fill(request[4]);
-        while left > 0 {
-            let count = left.min(BLOCK);
+
+        let mut remaining = u32::from_le_bytes([request[0], request[1], request[2], request[3]]) as usize;
+        block[..remaining.min(BLOCK_BYTES)].fill(request[4]);
+        while remaining > 0 {
+            let count = remaining.min(BLOCK_BYTES);
             stream.write_all(&block[..count])?;
-            left -= count;
+            remaining -= count;
         }
     }
 }
 
 /// A connection to the backend, or to a proxy in front of it.
-pub struct AnswerClient {
+pub struct BackendClient {
     stream: TcpStream,
     block: Vec<u8>,
-    filling: u8,
+    fill_byte: u8,
 }
 
-impl AnswerClient {
+impl BackendClient {
     pub fn connect(port: u16) -> Result<Self> {
         let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).context("connect")?;
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(ANSWER_MAX))?;
-        Ok(Self { stream, block: Vec::new(), filling: 0 })
+        stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
+        Ok(Self { stream, block: Vec::new(), fill_byte: 0 })
     }
 
-    /// Asks for so many bytes and reads them. It checks the first and the last one of each read.
+    /// Requests so many bytes and reads them, checking the first and the last byte of each read.
     pub fn fetch(&mut self, bytes: usize) -> Result<()> {
-        self.filling = self.filling.wrapping_add(1);
-        let mut request = [self.filling; SMALL];
+        self.fill_byte = self.fill_byte.wrapping_add(1);
+        let mut request = [self.fill_byte; SMALL];
         request[..4].copy_from_slice(&u32::try_from(bytes)?.to_le_bytes());
         self.stream.write_all(&request).context("send a request")?;
-        self.block.resize(bytes.min(BLOCK), 0);
-        let mut left = bytes;
-        while left > 0 {
-            let count = self.stream.read(&mut self.block[..left.min(BLOCK)]).context("read an answer")?;
-            ensure!(count > 0, "{left} bytes of an answer are missing");
-            ensure!([self.block[0], self.block[count - 1]] == [self.filling; 2], "an answer has wrong bytes");
-            left -= count;
+
+        self.block.resize(bytes.min(BLOCK_BYTES), 0);
+        let mut remaining = bytes;
+        while remaining > 0 {
+            let count =
+                self.stream.read(&mut self.block[..remaining.min(BLOCK_BYTES)]).context("read an answer")?;
+            ensure!(count > 0, "{remaining} bytes of an answer are missing");
+            ensure!(
+                [self.block[0], self.block[count - 1]] == [self.fill_byte; 2],
+                "an answer has wrong bytes"
+            );
+            remaining -= count;
         }
         Ok(())
     }

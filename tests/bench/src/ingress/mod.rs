@@ -9,7 +9,7 @@ use super::figures::{Bound, Figure, quantile};
 use super::footprint::threads::ThreadCounts;
 use super::{BenchEnvironment, Group};
 use anyhow::{Context, Result, anyhow, ensure};
-use backend::{AnswerClient, AnswerServer, SMALL};
+use backend::{BackendClient, BackendServer, SMALL};
 use proxies::{BACKEND_PORT, HAPROXY_PORT, INGRESS_PORT, Ingresses, STANDBY_PORT};
 use std::fs;
 use std::process::Command;
@@ -82,9 +82,9 @@ const LOADS: [ProxyLoad; 4] = [
     },
 ];
 
-fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     // Only that thread, and what it starts, is in the new network.
-    let measured = std::thread::scope(|scope| scope.spawn(|| measure_in_own_network(ground)).join());
+    let measured = std::thread::scope(|scope| scope.spawn(|| measure_in_own_network(environment)).join());
     measured.map_err(|_| anyhow!("the measurement panicked"))?
 }
 
@@ -99,27 +99,31 @@ fn leave_the_network() -> Result<()> {
     fs::write("/proc/sys/net/ipv4/tcp_max_tw_buckets", "0").context("switch TIME_WAIT off")
 }
 
-fn measure_in_own_network(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+fn measure_in_own_network(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     leave_the_network()?;
     let rounds = thermidor_tests::setting("THERMIDOR_BENCH_ROUNDS", ROUNDS)?;
     ensure!(rounds > 0, "THERMIDOR_BENCH_ROUNDS must be at least 1");
-    let dir = tempfile::tempdir_in(&ground.scratch).context("make a folder")?;
+
+    let dir = tempfile::tempdir_in(&environment.scratch).context("make a folder")?;
     let run = tempfile::tempdir_in("/dev/shm").context("make a folder in memory")?;
     // Only the members' identities are needed, so their daemons end here.
-    let home = RaftHome::form(&ground.thermidor, dir.path())?;
-    let [active, standby] = [0, 1]
-        .map(|index| Paths { data: home.data(index).to_owned(), run: run.path().join(index.to_string()) });
+    let home = RaftHome::form(&environment.thermidor, dir.path())?;
+    let paths_of =
+        |index: usize| Paths { data: home.data(index).to_owned(), run: run.path().join(index.to_string()) };
+    let active = paths_of(0);
+    let standby = paths_of(1);
     drop(home);
 
-    let _backend = AnswerServer::start(BACKEND_PORT)?;
-    let ingresses = Ingresses::start(&ground.thermidor, active, standby)?;
+    let _backend = BackendServer::start(BACKEND_PORT)?;
+    let ingresses = Ingresses::start(&environment.thermidor, active, standby)?;
     let idle = at_rest(ingresses.id(), rounds)?;
     let _standby = ingresses.start_standby()?;
     let _haproxy = proxies::start_haproxy(dir.path())?;
     let haproxy = proxies::haproxy_name()?;
+
     let mut figures = Vec::new();
     for load in &LOADS {
-        figures.extend(compare(ground, load, rounds, &haproxy).context(load.names[0])?);
+        figures.extend(compare(environment, load, rounds, &haproxy).context(load.names[0])?);
     }
     figures.extend(idle);
     Ok(figures)
@@ -129,7 +133,12 @@ fn median(name: &'static str, unit: &'static str, samples: Vec<f64>) -> Figure {
     Figure::new(name, unit, quantile(&samples, 0.5), samples)
 }
 
-fn compare(ground: &BenchEnvironment, load: &ProxyLoad, rounds: usize, haproxy: &str) -> Result<[Figure; 2]> {
+fn compare(
+    environment: &BenchEnvironment,
+    load: &ProxyLoad,
+    rounds: usize,
+    haproxy: &str,
+) -> Result<[Figure; 2]> {
     let mut ours = Vec::new();
     let mut theirs = Vec::new();
     let mut tunnelled = Vec::new();
@@ -141,7 +150,8 @@ fn compare(ground: &BenchEnvironment, load: &ProxyLoad, rounds: usize, haproxy: 
         for (port, samples) in sides {
             samples.push((load.run)(port)? - if load.is_added { direct } else { 0.0 });
         }
-        ground.log(format!(
+
+        environment.log(format!(
             "{}, round {}: {:.1} {}, HAProxy {:.1}, tunnel {:.1}; without a proxy {direct:.1}",
             load.names[0],
             round + 1,
@@ -151,15 +161,17 @@ fn compare(ground: &BenchEnvironment, load: &ProxyLoad, rounds: usize, haproxy: 
             tunnelled[round],
         ));
     }
+
     let local = median(load.names[0], load.unit, ours).with_baseline(haproxy, quantile(&theirs, 0.5), theirs);
     Ok([local.with_goal(load.aim), median(load.names[1], load.unit, tunnelled)])
 }
 
 /// What the ingress takes while its sessions are silent.
 fn at_rest(pid: u32, rounds: usize) -> Result<[Figure; 2]> {
-    let mut sessions: Vec<AnswerClient> =
-        (0..SILENT_SESSIONS).map(|_| AnswerClient::connect(INGRESS_PORT)).collect::<Result<_>>()?;
+    let mut sessions: Vec<BackendClient> =
+        (0..SILENT_SESSIONS).map(|_| BackendClient::connect(INGRESS_PORT)).collect::<Result<_>>()?;
     sessions.iter_mut().try_for_each(|session| session.fetch(SMALL))?;
+
     let mut percent = Vec::new();
     let mut wakeups = Vec::new();
     let mut threads = ThreadCounts::default();
@@ -172,6 +184,7 @@ fn at_rest(pid: u32, rounds: usize) -> Result<[Figure; 2]> {
         percent.push((after.cpu_ns - before.cpu_ns) as f64 / 1e9 / seconds * 100.0);
         wakeups.push((after.wakeups - before.wakeups) as f64 / seconds);
     }
+
     sessions.iter_mut().try_for_each(|session| session.fetch(SMALL)).context("a silent session was ended")?;
     Ok([median("ingress_idle_cpu", "%", percent), median("ingress_idle_wakeups", "1/s", wakeups)])
 }

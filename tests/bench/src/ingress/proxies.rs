@@ -20,9 +20,9 @@ use thermidor_raft::Identity;
 /// The group has a network of its own, so every port is free.
 pub const BACKEND_PORT: u16 = 8000;
 pub const HAPROXY_PORT: u16 = 8001;
-/// At the active radiator.
+/// The port of the active radiator's ingress.
 pub const INGRESS_PORT: u16 = 8002;
-/// At a standby, which passes connections on through a tunnel.
+/// The port of a standby's ingress, which passes connections on through a tunnel.
 pub const STANDBY_PORT: u16 = 8003;
 
 const SERVICE: &str = "bench";
@@ -49,6 +49,7 @@ impl Ingresses {
         let nodes = [Identity::load(&active.data)?.node(), Identity::load(&standby.data)?.node()];
         let renewing = keep_lease(LeasePage::create(&active.lease_page())?);
         let volume = VolumeLock::take(&active.run, SERVICE, EPOCH, "data")?;
+
         routes(nodes, &[INGRESS_PORT])?.save(&active.run)?;
         let process = start_ingress(thermidor, &active, INGRESS_PORT)?;
         let thermidor = thermidor.to_owned();
@@ -79,6 +80,7 @@ fn routes(nodes: [NodeId; 2], ports: &[u16]) -> Result<Routes> {
         park_max_ms: None,
         parts: vec![],
     };
+
     let tunnel = SocketAddr::from((Ipv4Addr::LOCALHOST, TUNNEL_PORT));
     Ok(Routes {
         members: nodes.map(|node| (node, tunnel)).into(),
@@ -115,10 +117,10 @@ fn start_ingress(thermidor: &Path, paths: &Paths, port: u16) -> Result<ChildProc
     Ok(process)
 }
 
-/// Its name and version, such as `HAProxy 2.6.12`.
+/// Returns HAProxy's name and version, such as `HAProxy 2.6.12`.
 pub fn haproxy_name() -> Result<String> {
-    let said = Command::new("haproxy").arg("-v").output().context("start haproxy")?;
-    let text = String::from_utf8_lossy(&said.stdout);
+    let output = Command::new("haproxy").arg("-v").output().context("start haproxy")?;
+    let text = String::from_utf8_lossy(&output.stdout);
     let version = text.split([' ', '-']).find(|word| word.starts_with(|c: char| c.is_ascii_digit()));
     Ok(format!("HAProxy {}", version.context("`haproxy -v` names no version")?))
 }
@@ -140,6 +142,7 @@ pub fn start_haproxy(dir: &Path) -> Result<ChildProcess> {
             server backend 127.0.0.1:{BACKEND_PORT}\n"
     );
     std::fs::write(&configuration, text).context("write HAProxy's configuration")?;
+
     let file = configuration.to_str().context("a path is not text")?;
     let mut process = ChildProcess::start_peer("haproxy", &["-db", "-f", file], &dir.join("haproxy.log"))?;
     wait_for("HAProxy to listen", || {

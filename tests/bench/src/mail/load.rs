@@ -14,13 +14,15 @@ const MESSAGES: usize = 75;
 /// How often each client fetches its messages. It asks for them as one range, as mail programs do.
 const READINGS: usize = 25;
 /// Messages of a round that are sent alone, and timed.
-const SINGLE: usize = 50;
-const DELIVERY_MAX: Duration = Duration::from_secs(60);
+const SINGLE_MESSAGES: usize = 50;
+
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
+
 const LINE: &str = "The boiler is warm again, and so is the room in which this mail is kept.";
-/// About 8 kB.
+/// The lines of a message, which make about 8 kB.
 const LINES: usize = 110;
 /// How many messages of the inbox are copied at a time into the folder that is searched.
-const COPIED: usize = 250;
+const COPY_BATCH: usize = 250;
 
 pub struct MailRound {
     pub delivered_per_s: f64,
@@ -29,33 +31,33 @@ pub struct MailRound {
     pub deliveries_s: Vec<f64>,
 }
 
-fn failed(error: impl Debug) -> anyhow::Error {
+fn to_error(error: impl Debug) -> anyhow::Error {
     anyhow!("{error:?}")
 }
 
 fn log_in(server: Ipv4Addr) -> Result<Imap> {
-    Imap::open((server, 993).into(), USER, PASSWORD).map_err(failed)
+    Imap::open((server, 993).into(), USER, PASSWORD).map_err(to_error)
 }
 
-/// On a connection of its own, as most mail arrives.
+/// Sends a message on a connection of its own, as most mail arrives.
 fn send(server: Ipv4Addr) -> Result<()> {
     let to = [USER.to_owned()];
-    let mut smtp = Smtp::open((server, 25).into(), "paul@elsewhere.example", &to).map_err(failed)?;
+    let mut smtp = Smtp::open((server, 25).into(), "paul@elsewhere.example", &to).map_err(to_error)?;
     let name = format!("{:x}", rand::random::<u64>());
-    smtp.send(&name, &[LINE; LINES].join("\r\n")).map_err(failed)
+    smtp.send(&name, &[LINE; LINES].join("\r\n")).map_err(to_error)
 }
 
 fn count(imap: &mut Imap) -> Result<usize> {
-    let answer = imap.ask("STATUS INBOX (MESSAGES)").map_err(failed)?;
-    let number = answer.iter().find_map(|line| line.split_once("(MESSAGES ")?.1.strip_suffix(')'));
-    Ok(number.with_context(|| format!("no count in {answer:?}"))?.parse()?)
+    let response = imap.ask("STATUS INBOX (MESSAGES)").map_err(to_error)?;
+    let number = response.iter().find_map(|line| line.split_once("(MESSAGES ")?.1.strip_suffix(')'));
+    Ok(number.with_context(|| format!("no count in {response:?}"))?.parse()?)
 }
 
-fn wait_for_count(imap: &mut Imap, wanted: usize, pause_ms: u64) -> Result<()> {
+fn wait_for_count(imap: &mut Imap, wanted: usize, interval_ms: u64) -> Result<()> {
     let began = Instant::now();
     while count(imap)? < wanted {
-        ensure!(began.elapsed() < DELIVERY_MAX, "an accepted message was not delivered");
-        std::thread::sleep(Duration::from_millis(pause_ms));
+        ensure!(began.elapsed() < DELIVERY_TIMEOUT, "an accepted message was not delivered");
+        std::thread::sleep(Duration::from_millis(interval_ms));
     }
     Ok(())
 }
@@ -92,32 +94,32 @@ pub fn round(server: Ipv4Addr) -> Result<MailRound> {
     let mut readers = Vec::new();
     for client in 0..CLIENTS {
         let mut reader = log_in(server)?;
-        reader.select("INBOX").map_err(failed)?;
+        reader.select("INBOX").map_err(to_error)?;
         readers.push((reader, before + 1 + client * MESSAGES));
     }
     let began = Instant::now();
     side_by_side(readers, |(mut reader, first)| {
         let range = format!("{first}:{}", first + MESSAGES - 1);
         for _ in 0..READINGS {
-            let answer = reader.ask(&format!("FETCH {range} BODY.PEEK[]")).map_err(failed)?;
-            let lines = answer.iter().filter(|line| line.as_str() == LINE).count();
+            let response = reader.ask(&format!("FETCH {range} BODY.PEEK[]")).map_err(to_error)?;
+            let lines = response.iter().filter(|line| line.as_str() == LINE).count();
             ensure!(lines == MESSAGES * LINES, "the messages {range} have {lines} lines of text");
         }
         Ok(())
     })?;
     let fetched_per_s = (CLIENTS * READINGS * MESSAGES) as f64 / began.elapsed().as_secs_f64();
 
-    let deliveries_s = (0..SINGLE).map(|_| deliver_one(server, &mut imap)).collect::<Result<_>>()?;
+    let deliveries_s = (0..SINGLE_MESSAGES).map(|_| deliver_one(server, &mut imap)).collect::<Result<_>>()?;
     Ok(MailRound { delivered_per_s, fetched_per_s, deliveries_s })
 }
 
 /// Fills the folder for [`search`] with copies of what a round has delivered.
 pub fn fill_for_search(server: Ipv4Addr, messages: usize) -> Result<()> {
     let mut imap = log_in(server)?;
-    imap.ask("CREATE Many").map_err(failed)?;
-    imap.select("INBOX").map_err(failed)?;
-    for done in (0..messages).step_by(COPIED) {
-        imap.ask(&format!("COPY 1:{} Many", COPIED.min(messages - done))).map_err(failed)?;
+    imap.ask("CREATE Many").map_err(to_error)?;
+    imap.select("INBOX").map_err(to_error)?;
+    for done in (0..messages).step_by(COPY_BATCH) {
+        imap.ask(&format!("COPY 1:{} Many", COPY_BATCH.min(messages - done))).map_err(to_error)?;
     }
     Ok(())
 }
@@ -125,11 +127,11 @@ pub fn fill_for_search(server: Ipv4Addr, messages: usize) -> Result<()> {
 /// Returns the seconds that it takes to find the `wanted` number of messages with this word.
 pub fn search(server: Ipv4Addr, word: &str, wanted: usize) -> Result<f64> {
     let mut imap = log_in(server)?;
-    imap.select("Many").map_err(failed)?;
+    imap.select("Many").map_err(to_error)?;
     let began = Instant::now();
-    let answer = imap.ask(&format!("SEARCH RETURN (COUNT) BODY {word}")).map_err(failed)?;
+    let response = imap.ask(&format!("SEARCH RETURN (COUNT) BODY {word}")).map_err(to_error)?;
     let took_s = began.elapsed().as_secs_f64();
     let ending = format!(" COUNT {wanted}");
-    ensure!(answer.iter().any(|line| line.ends_with(&ending)), "not {wanted} with {word}: {answer:?}");
+    ensure!(response.iter().any(|line| line.ends_with(&ending)), "not {wanted} with {word}: {response:?}");
     Ok(took_s)
 }

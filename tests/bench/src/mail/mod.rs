@@ -39,14 +39,14 @@ pub const GROUP: Group = Group {
 const PLAIN: &str = "a plain folder";
 const UNINDEXED: &str = "the same Dovecot without an index";
 /// Messages in the folder that is searched; `THERMIDOR_BENCH_MESSAGES` overrides it.
-const SEARCHED: usize = 20_000;
+const SEARCHED_MESSAGES: usize = 20_000;
 /// Returns when the index is up to date. The radiator has only this service.
 const MAKE_INDEX: &str = "docker exec --user vmail $(docker ps --quiet --filter label=thermidor.home) python3 /usr/share/thermidor/features/search/indexer.py";
 const DMS: &str = "docker-mailserver's settings";
 const DMS_START: &str = include_str!("../../../mail/docker-mailserver.sh");
 
-fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
-    let messages = thermidor_tests::setting("THERMIDOR_BENCH_MESSAGES", SEARCHED)?;
+fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
+    let messages = thermidor_tests::setting("THERMIDOR_BENCH_MESSAGES", SEARCHED_MESSAGES)?;
     let mut home = Home::new(thermidor_tests::lab("bench-mail", &RADIATORS, &home_images())?, RADIATORS[0]);
     home.form()?;
     set_password(&home)?;
@@ -57,6 +57,7 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
          volumes:\n  mail: {{ size: 1g, replicas: 3 }}\n"
     ))?;
     wait_until_whole(&home, "mail")?;
+
     let image = mail_image().reference();
     let read_only = ["--read-only", "--tmpfs", "/run:mode=755", "--tmpfs", "/tmp:mode=1777", &image];
     let plain = start_alone(&mut home, "plain", &[], &read_only)?;
@@ -67,32 +68,35 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
     for (name, address) in sides {
         eventually(name, || home.lab.as_client(|| load::warm_up(address))?)?;
     }
+
     let mut measured: [Vec<MailRound>; 4] = Default::default();
     for round in rounds()? {
         for side in in_turn(round, [0, 1, 2, 3]) {
             let (name, address) = sides[side];
-            let one = home.lab.as_client(|| load::round(address))?.context(name)?;
-            ground.log(format!(
+            let result = home.lab.as_client(|| load::round(address))?.context(name)?;
+            environment.log(format!(
                 "round {round}, {name}: {:.0} delivered and {:.0} fetched a second, the slowest delivery {:.3} s",
-                one.delivered_per_s,
-                one.fetched_per_s,
-                quantile(&one.deliveries_s, 1.0)
+                result.delivered_per_s,
+                result.fetched_per_s,
+                quantile(&result.deliveries_s, 1.0)
             ));
-            measured[side].push(one);
+            measured[side].push(result);
         }
     }
+
     let mut all = figures(&measured)?;
     all.extend(search_figures(&home, [address, unindexed], messages)?);
     Ok(all)
 }
 
-/// Of the home and the plain folder without an index.
+/// Compares searches in the home with those in the plain folder without an index.
 fn search_figures(home: &Home, servers: [Ipv4Addr; 2], messages: usize) -> Result<Vec<Figure>> {
     for server in servers {
         home.lab.as_client(|| load::fill_for_search(server, messages))??;
     }
     radiator_of(home, "mail")?.run("sh", &["-c", MAKE_INDEX])?;
-    let aim = Bound::AtMost(if messages <= SEARCHED { 0.1 } else { 0.5 });
+
+    let aim = Bound::AtMost(if messages <= SEARCHED_MESSAGES { 0.1 } else { 0.5 });
     let mut all = Vec::new();
     for (name, word, wanted) in [("mail_search", "invoice", 0), ("mail_search_common", "boiler", messages)] {
         let mut took_s: [Vec<f64>; 2] = Default::default();
@@ -107,7 +111,8 @@ fn search_figures(home: &Home, servers: [Ipv4Addr; 2], messages: usize) -> Resul
     Ok(all)
 }
 
-/// Of the home, the plain folder, docker-mailserver's settings and the plain folder without an index.
+/// `measured` has the rounds of the home, the plain folder, docker-mailserver's settings and the plain folder without
+/// an index.
 fn figures(measured: &[Vec<MailRound>; 4]) -> Result<Vec<Figure>> {
     let all = |of: fn(&MailRound) -> Vec<f64>| {
         measured.each_ref().map(|side| side.iter().flat_map(of).collect::<Vec<_>>())
@@ -115,6 +120,7 @@ fn figures(measured: &[Vec<MailRound>; 4]) -> Result<Vec<Figure>> {
     let delivered = all(|round| vec![round.delivered_per_s]);
     let fetched = all(|round| vec![round.fetched_per_s]);
     let [ours, plain, dms, _] = all(|round| round.deliveries_s.clone());
+
     let aim = Bound::RatioAtLeast(0.8);
     Ok(vec![
         compared("mail_delivered", "1/s", &delivered[0], PLAIN, &delivered[1])?.with_goal(aim),
@@ -133,11 +139,13 @@ fn figures(measured: &[Vec<MailRound>; 4]) -> Result<Vec<Figure>> {
 fn start_alone(home: &mut Home, name: &str, switches: &[&str], how: &[&str]) -> Result<Ipv4Addr> {
     home.lab.add(name)?.engine_ready()?;
     let machine = home.lab.radiator(name)?;
+
     let given = radiator_of(home, "mail")?.paths()?.service("mail").join("config");
     output(Command::new("cp").arg("-a").arg(given).arg(machine.dir()))?;
     for file in switches {
         std::fs::write(machine.dir().join("config/current").join(file), "")?;
     }
+
     let config = format!("--volume={}/config:{CONFIG}:ro", machine.dir().display());
     let data = format!("--volume={}/data/mail:{DATA}", machine.dir().display());
     let run = ["run", "--detach", "--init", "--network=host", &config, &data];

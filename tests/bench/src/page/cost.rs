@@ -11,10 +11,10 @@ pub fn daemon(radiator: &Radiator) -> Vec<u32> {
 }
 
 pub fn page_processes(radiator: &Radiator) -> Vec<u32> {
-    radiator.pids_where(|words| words.iter().any(|word| word == "page-process"))
+    radiator.pids_where(|args| args.iter().any(|arg| arg == "page-process"))
 }
 
-/// MiB.
+/// The memory of some processes, in MiB.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Memory {
     /// Each shared page is divided among the processes that map it.
@@ -33,7 +33,7 @@ pub fn memory(pids: &[u32]) -> Result<Memory> {
     Ok(sum)
 }
 
-/// Processor time, % of a core.
+/// Processor time, in percent of a core.
 #[derive(Debug, Clone, Copy)]
 pub struct Processor {
     pub daemons: f64,
@@ -46,15 +46,17 @@ pub fn processor(radiators: &[Radiator], window: Duration) -> Result<Processor> 
     };
     let mut daemons = watched(daemon);
     let mut pages = watched(page_processes);
-    let mut look = || anyhow::Ok([used_ns(&mut daemons)?, used_ns(&mut pages)?]);
-    let before = look()?;
+    let mut sample = || anyhow::Ok([used_ns(&mut daemons)?, used_ns(&mut pages)?]);
+
+    let before = sample()?;
     let began = Instant::now();
     let mut after = before;
-    // Each look also counts threads that will have ended by the last one.
+    // Each sample also counts threads that will have ended by the last one.
     while began.elapsed() < window {
         std::thread::sleep(Duration::from_secs(1));
-        after = look()?;
+        after = sample()?;
     }
+
     let percent =
         |at: usize| 100.0 * after[at].saturating_sub(before[at]) as f64 / began.elapsed().as_nanos() as f64;
     Ok(Processor { daemons: percent(0), pages: percent(1) })

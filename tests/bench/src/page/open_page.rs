@@ -13,11 +13,11 @@ use thermidor_lab::Lab;
 use thermidor_lab::command::until;
 use thermidor_model::spec::PAGE_PORT;
 
-/// As in `supervisor/page/assets/page.js`: how long it waits for a beat, and after an error.
-const SILENT_MAX: Duration = Duration::from_millis(2500);
-const RETRY: Duration = Duration::from_secs(1);
+/// As in `supervisor/page/assets/page.js`: how long the script waits for a heartbeat, and after an error.
+const SILENCE_TIMEOUT: Duration = Duration::from_millis(2500);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const UPDATE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An event `main`.
 #[derive(Debug, Clone)]
@@ -25,34 +25,34 @@ pub struct Update {
     pub at: Instant,
     /// When the client began the connection on which it came.
     pub connected_at: Instant,
-    /// The pieces that have changed.
+    /// The parts of the screen that have changed.
     pub html: String,
     pub bytes: usize,
 }
 
 #[derive(Default)]
-struct Heard {
+struct ReceivedEvents {
     updates: Mutex<Vec<Update>>,
     bytes: AtomicUsize,
     last_error: Mutex<Option<String>>,
     is_closed: AtomicBool,
 }
 
-/// It closes within a beat when this is dropped.
+/// An open page, which closes within a heartbeat when it is dropped.
 pub struct OpenPage {
-    heard: Arc<Heard>,
+    received: Arc<ReceivedEvents>,
 }
 
 impl OpenPage {
-    /// Opens it on the client's machine, at the floating address, and waits until it is live.
+    /// Opens a page on the client's machine, at the floating address, and waits until it is live.
     pub fn open(lab: &Lab, token: &str) -> Result<Self> {
-        let page = Self { heard: Arc::default() };
+        let page = Self { received: Arc::default() };
         let began = Instant::now();
-        let heard = page.heard.clone();
+        let received = page.received.clone();
         let token = token.to_owned();
         let to = SocketAddr::from((lab.floating(), PAGE_PORT));
         // A thread is in the network of the one that starts it.
-        lab.as_client(|| drop(std::thread::spawn(move || keep_following(to, &token, &heard))))?;
+        lab.as_client(|| drop(std::thread::spawn(move || keep_following(to, &token, &received))))?;
         page.live_after(began)?;
         Ok(page)
     }
@@ -69,62 +69,66 @@ impl OpenPage {
         })
     }
 
-    /// All that it has received.
+    /// How many bytes the page has received.
     pub fn bytes(&self) -> usize {
-        self.heard.bytes.load(Ordering::Relaxed)
+        self.received.bytes.load(Ordering::Relaxed)
     }
 
-    fn wait(&self, what: &str, is_it: impl Fn(&Update) -> bool) -> Result<Update> {
-        until(PATIENCE, what, || Ok(self.heard.updates.lock().iter().find(|update| is_it(update)).cloned()))
-            .with_context(|| {
-                format!("its last error: {}", self.heard.last_error.lock().as_deref().unwrap_or("none"))
-            })
+    fn wait(&self, what: &str, is_wanted: impl Fn(&Update) -> bool) -> Result<Update> {
+        until(UPDATE_TIMEOUT, what, || {
+            Ok(self.received.updates.lock().iter().find(|update| is_wanted(update)).cloned())
+        })
+        .with_context(|| {
+            format!("its last error: {}", self.received.last_error.lock().as_deref().unwrap_or("none"))
+        })
     }
 }
 
 impl Drop for OpenPage {
     fn drop(&mut self) {
-        self.heard.is_closed.store(true, Ordering::Relaxed);
+        self.received.is_closed.store(true, Ordering::Relaxed);
     }
 }
 
-fn keep_following(to: SocketAddr, token: &str, heard: &Heard) {
-    while !heard.is_closed.load(Ordering::Relaxed) {
-        let Err(error) = follow(to, token, heard) else { return };
-        *heard.last_error.lock() = Some(format!("{error:#}"));
+fn keep_following(to: SocketAddr, token: &str, received: &ReceivedEvents) {
+    while !received.is_closed.load(Ordering::Relaxed) {
+        let Err(error) = follow(to, token, received) else { return };
+        *received.last_error.lock() = Some(format!("{error:#}"));
         let kind = error.downcast_ref::<std::io::Error>().map(std::io::Error::kind);
         if !matches!(kind, Some(ErrorKind::TimedOut | ErrorKind::WouldBlock)) {
-            std::thread::sleep(RETRY);
+            std::thread::sleep(RETRY_DELAY);
         }
     }
 }
 
-/// One connection. With HTTP/1.0 the events come without chunks.
-fn follow(to: SocketAddr, token: &str, heard: &Heard) -> Result<()> {
+/// Follows the stream over one connection. With HTTP/1.0 the events come without chunks.
+fn follow(to: SocketAddr, token: &str, received: &ReceivedEvents) -> Result<()> {
     let connected_at = Instant::now();
-    let mut stream = TcpStream::connect_timeout(&to, SILENT_MAX)?;
+    let mut stream = TcpStream::connect_timeout(&to, SILENCE_TIMEOUT)?;
     stream.write_all(
         format!("GET /stream?screen=/ HTTP/1.0\r\nHost: {to}\r\nAuthorization: Bearer {token}\r\n\r\n")
             .as_bytes(),
     )?;
+
     let mut stream = BufReader::new(stream);
     let mut beat_at = connected_at;
     let mut event = String::new();
-    while !heard.is_closed.load(Ordering::Relaxed) {
-        let left = SILENT_MAX.saturating_sub(beat_at.elapsed()).max(Duration::from_millis(1));
-        stream.get_ref().set_read_timeout(Some(left))?;
+    while !received.is_closed.load(Ordering::Relaxed) {
+        let remaining = SILENCE_TIMEOUT.saturating_sub(beat_at.elapsed()).max(Duration::from_millis(1));
+        stream.get_ref().set_read_timeout(Some(remaining))?;
         let mut line = String::new();
         let bytes = stream.read_line(&mut line)?;
         ensure!(bytes > 0, "the stream has ended");
-        heard.bytes.fetch_add(bytes, Ordering::Relaxed);
+        received.bytes.fetch_add(bytes, Ordering::Relaxed);
+
         match (line.trim_end().split_once(": "), event.as_str()) {
             (Some(("event", name)), _) => event = name.to_owned(),
             (Some(("data", _)), "beat") => beat_at = Instant::now(),
             (Some(("data", data)), "main") => {
                 let at = Instant::now();
-                heard.updates.lock().push(Update { at, connected_at, html: changed_html(data)?, bytes });
+                received.updates.lock().push(Update { at, connected_at, html: changed_html(data)?, bytes });
             }
-            (Some(("data", why)), "gone") => bail!("the page is refused: {why}"),
+            (Some(("data", reason)), "gone") => bail!("the page is refused: {reason}"),
             _ => {}
         }
     }
@@ -146,7 +150,7 @@ mod tests {
     #[test]
     fn it_waits_as_long_as_the_script() {
         let script = include_str!("../../../../supervisor/page/assets/page.js");
-        for (name, time) in [("SILENT_MAX_MS", SILENT_MAX), ("RETRY_MS", RETRY)] {
+        for (name, time) in [("SILENT_MAX_MS", SILENCE_TIMEOUT), ("RETRY_MS", RETRY_DELAY)] {
             assert!(script.contains(&format!("const {name} = {};", time.as_millis())), "{name}");
         }
     }

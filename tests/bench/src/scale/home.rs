@@ -19,14 +19,14 @@ use thermidor_model::testing::marker;
 use thermidor_raft::HomeClient;
 use thermidor_tests::options;
 
-/// How long anything may take, s.
-const WAIT_S: u64 = 900;
-/// Longer than standbys wait before they start their network holders, s.
+/// How long anything may take.
+const WAIT_TIMEOUT_S: u64 = 900;
+/// This is longer than standbys wait before they start their network holders.
 const QUIET_S: u64 = 10;
 const REPLICAS: usize = 3;
 /// How many entries of history are proposed at once, and how long each may take.
 const CALLERS: usize = 100;
-const ENTRY_MAX: Duration = Duration::from_secs(30);
+const ENTRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Copy)]
 pub struct HomeSize {
@@ -87,22 +87,25 @@ pub struct SizedHome {
 
 impl SizedHome {
     /// Forms the home and waits until it is healthy.
-    pub fn form(ground: &BenchEnvironment, size: HomeSize) -> Result<Self> {
+    pub fn form(environment: &BenchEnvironment, size: HomeSize) -> Result<Self> {
         static FORMED: AtomicU32 = AtomicU32::new(0);
         let name = format!("scale{}-{}", FORMED.fetch_add(1, Ordering::Relaxed), std::process::id());
         let names = size.radiator_names();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
-        let options = Options { binary: ground.thermidor.clone(), ..options(&home_images())? };
+        let options = Options { binary: environment.thermidor.clone(), ..options(&home_images())? };
         let home = Home::new(Lab::new(&name, &names, options)?, names[0]);
         home.form()?;
+
         let formed = Self { home, size, power_w: Cell::new(250) };
         record_events(formed.seat()?, size.history)?;
+
         let began = Instant::now();
         formed.time_apply()?;
         formed.wait_until_healthy()?;
         let seconds = began.elapsed().as_secs_f64();
+
         let used = formed.seat()?.run("sh", &["-c", "du -shx $THERMIDOR_DATA/ | cut -f1"])?;
-        ground.log(format!(
+        environment.log(format!(
             "{size:?}: healthy {seconds:.1} s after the first apply; the first radiator's data take {}",
             used.trim()
         ));
@@ -133,30 +136,28 @@ impl SizedHome {
         self.with_daemons(Unit::down9)?;
         for radiator in self.radiators() {
             let run_dir = radiator.paths()?.run;
-            until(Duration::from_secs(WAIT_S), "all containers to end", || {
+            until(Duration::from_secs(WAIT_TIMEOUT_S), "all containers to end", || {
                 std::thread::sleep(Duration::from_millis(100));
                 end_pauses(&run_dir, false).map_err(|source| LabError::File {
                     what: "end the pauses in",
                     path: run_dir.clone(),
                     source,
                 })?;
-                Ok(radiator
-                    .run("docker", &["ps", "-q", "--filter", "label=thermidor.home"])?
-                    .trim()
-                    .is_empty()
-                    .then_some(()))
+                let containers = radiator.run("docker", &["ps", "-q", "--filter", "label=thermidor.home"])?;
+                Ok(containers.trim().is_empty().then_some(()))
             })?;
         }
+
         let began = Instant::now();
         self.with_daemons(Unit::up)?;
-        self.home.wait(WAIT_S, "all services to run again", |status| {
+        self.home.wait(WAIT_TIMEOUT_S, "all services to run again", |status| {
             let mut services = status.services.iter().zip(&before.services);
             self.size.is_healthy(status) && services.all(|(now, was)| now.epoch > was.epoch)
         })?;
         Ok(began.elapsed().as_secs_f64())
     }
 
-    /// The same, and then waits until the home no longer slows another measurement.
+    /// Like [`Self::time_start`], and then waits until the home no longer slows another measurement.
     pub fn time_start_and_settle(&self) -> Result<f64> {
         let seconds = self.time_start()?;
         wait_until_quiet(self.radiators())?;
@@ -172,13 +173,13 @@ impl SizedHome {
     }
 
     fn wait_until_healthy(&self) -> Result<Status> {
-        self.home.wait(WAIT_S, "a healthy home", |status| self.size.is_healthy(status))
+        self.home.wait(WAIT_TIMEOUT_S, "a healthy home", |status| self.size.is_healthy(status))
     }
 
     /// The time of a command that must succeed and print a text.
     fn time_command(&self, args: &[&str], expected: &str) -> Result<f64> {
         let began = Instant::now();
-        let output = self.seat()?.thermidor(args, WAIT_S)?;
+        let output = self.seat()?.thermidor(args, WAIT_TIMEOUT_S)?;
         let seconds = began.elapsed().as_secs_f64();
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         ensure!(output.status.success() && text.contains(expected), "`thermidor {}`: {text}", args.join(" "));
@@ -189,7 +190,7 @@ impl SizedHome {
 /// Waits until no container has started for a while. Standbys start their network holders last, which would count as
 /// the home's idle cost, and slow other measurements.
 pub fn wait_until_quiet(radiators: &[Radiator]) -> Result<()> {
-    Ok(until(Duration::from_secs(2 * WAIT_S), "the last network holder", || {
+    Ok(until(Duration::from_secs(2 * WAIT_TIMEOUT_S), "the last network holder", || {
         std::thread::sleep(Duration::from_secs(QUIET_S));
         let since = format!("--since={QUIET_S}s");
         let mut starts = String::new();
@@ -211,8 +212,9 @@ pub fn record_events(seat: &Radiator, entries: u32) -> Result<()> {
             numbers.try_for_each_concurrent(CALLERS, |number| record_event(&home, number)).await
         })
     })??;
+
     let what = "the first radiator to have all events";
-    Ok(until(ENTRY_MAX, what, || {
+    Ok(until(ENTRY_TIMEOUT, what, || {
         let state = client::call(&paths, request::State);
         Ok(state.is_ok_and(|state| state.next_event > u64::from(entries)).then_some(()))
     })?)
@@ -221,7 +223,7 @@ pub fn record_events(seat: &Radiator, entries: u32) -> Result<()> {
 async fn record_event(home: &HomeClient, number: u32) -> Result<()> {
     let text = format!("this is entry {number} of the home's history");
 
-    let outcome = home.propose(marker(text), tokio::time::Instant::now() + ENTRY_MAX).await?;
+    let outcome = home.propose(marker(text), tokio::time::Instant::now() + ENTRY_TIMEOUT).await?;
     ensure!(outcome == Outcome::Done, "an event was refused: {outcome:?}");
     Ok(())
 }

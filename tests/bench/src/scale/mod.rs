@@ -79,7 +79,7 @@ const CASES: [Case; 4] = [
 struct Cost {
     name: &'static str,
     unit: &'static str,
-    /// One round: the small home's value, and the large one's.
+    /// Measures one round, and returns the small home's value and the large one's.
     measure: fn(&[SizedHome; 2]) -> Result<[f64; 2]>,
 }
 
@@ -101,11 +101,11 @@ fn figure_name(case: &Case, cost: &Cost) -> String {
 }
 
 /// A case that fails lacks figures, which fails the group after the others were stored.
-fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     let wanted = GROUP.wanted_figures()?;
     let mut figures = Vec::new();
     for case in &CASES {
-        if let Err(error) = measure_case(ground, case, &wanted, &mut figures) {
+        if let Err(error) = measure_case(environment, case, &wanted, &mut figures) {
             eprintln!("{} failed: {error:#}", case.name);
         }
     }
@@ -113,7 +113,7 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
 }
 
 fn measure_case(
-    ground: &BenchEnvironment,
+    environment: &BenchEnvironment,
     case: &Case,
     wanted: &[&'static str],
     figures: &mut Vec<Figure>,
@@ -122,22 +122,25 @@ fn measure_case(
     if COSTS.iter().all(|cost| wanted_name(cost).is_none()) {
         return Ok(());
     }
+
     let [few, many] = case.amounts;
     let form = |amount: u32| {
-        SizedHome::form(ground, (case.size)(amount))
+        SizedHome::form(environment, (case.size)(amount))
             .with_context(|| format!("form the home with {amount} {}", case.counts))
     };
     let homes = [form(few)?, form(many)?];
+
     for cost in &COSTS {
         let Some(name) = wanted_name(cost) else { continue };
         let mut small = Vec::new();
         let mut large = Vec::new();
         for round in rounds()? {
             let [less, more] = (cost.measure)(&homes).context(name)?;
-            ground.log(format!("{name}, round {round}: {less:.3} and {more:.3} {}", cost.unit));
+            environment.log(format!("{name}, round {round}: {less:.3} and {more:.3} {}", cost.unit));
             small.push(less);
             large.push(more);
         }
+
         let figure = Figure::new(name, cost.unit, quantile(&large, 0.5), large)
             .with_baseline(&format!("{few} {}", case.counts), quantile(&small, 0.5), small)
             .with_goal(Bound::RatioAtMost(f64::from(many) / f64::from(few)));

@@ -9,10 +9,11 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// How long one round watches the idle homes.
-const IDLE: Duration = Duration::from_secs(3);
+const IDLE_DURATION: Duration = Duration::from_secs(3);
 
 fn pids(home: &SizedHome) -> Result<Vec<u32>> {
-    let is_ours = |words: &[String]| words.first().is_some_and(|word| Path::new(word).ends_with("thermidor"));
+    let is_ours =
+        |args: &[String]| args.first().is_some_and(|program| Path::new(program).ends_with("thermidor"));
     let pids: Vec<u32> = home.radiators().iter().flat_map(|radiator| radiator.pids_where(is_ours)).collect();
     ensure!(pids.len() > 3 * home.radiators().len(), "only {} processes run in the home", pids.len());
     Ok(pids)
@@ -43,9 +44,10 @@ pub fn idle_cpu_percent([small, large]: &[SizedHome; 2]) -> Result<[f64; 2]> {
         pids.iter().map(|pid| Ok(counts.entry(*pid).or_default().read(*pid)?.cpu_ns)).sum()
     };
     let mut so_far = || -> Result<[u64; 2]> { Ok([cpu_ns(&small)?, cpu_ns(&large)?]) };
+
     let began = Instant::now();
     let before = so_far()?;
-    std::thread::sleep(IDLE);
+    std::thread::sleep(IDLE_DURATION);
     let seconds = began.elapsed().as_secs_f64();
     let after = so_far()?;
     Ok([0, 1].map(|home: usize| (after[home] - before[home]) as f64 / 1e9 / seconds * 100.0))

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use thermidor_backup::job::{FrozenFiles, VaultJob};
 use thermidor_backup::restic::{Restic, ResticSettings};
 use thermidor_backup::spread::{HolderAccess, SpreadServer, SpreadSetup};
@@ -75,6 +75,7 @@ async fn take_step(SpreadOrders { step, state, files, vaults }: &SpreadOrders) -
     let restic = Restic::find(settings).await?;
     let kit = vault::bobs_kit()?;
     let home = HomeName::new(BOB)?;
+
     let mut forwarders = Vec::new();
     let mut reached = BTreeMap::new();
     for (friend, at) in FRIENDS.into_iter().zip(vaults) {
@@ -85,6 +86,8 @@ async fn take_step(SpreadOrders { step, state, files, vaults }: &SpreadOrders) -
         reached.insert(HomeName::new(friend)?, Ok(access));
         forwarders.push(forwarder);
     }
+
+    // A single vault gets a full copy. Several get shares, through a spread server.
     let (server, at, vault, folder) = match &forwarders[..] {
         [only] => (None, only.at(), HomeName::new(ALICE)?, "photos"),
         _ => {
@@ -103,6 +106,7 @@ async fn take_step(SpreadOrders { step, state, files, vaults }: &SpreadOrders) -
             (Some(server), at, HomeName::spread(), FOLDER)
         }
     };
+
     let job = VaultJob {
         is_place: false,
         restic: &restic,
@@ -118,7 +122,13 @@ async fn take_step(SpreadOrders { step, state, files, vaults }: &SpreadOrders) -
     if *step == SpreadStep::Restore {
         return restore(&job, files, &state.join("contents")).await;
     }
-    let was = BackupRecord::default();
+
+    back_up(&job, server.as_ref(), files).await
+}
+
+/// Backs up the files, through the spread server if there is one. Fails if a friend lacks shares afterwards.
+async fn back_up(job: &VaultJob<'_>, server: Option<&SpreadServer>, files: &Path) -> Result<()> {
+    let previous = BackupRecord::default();
     let progress = Default::default();
     let frozen = FrozenFiles {
         dir: files,
@@ -131,11 +141,12 @@ async fn take_step(SpreadOrders { step, state, files, vaults }: &SpreadOrders) -
         images: &[],
         exclude: &[],
     };
-    let backup = job.back_up_files(&frozen, &was, unix_ms);
-    let record = match &server {
-        Some(server) => server.run(&was, unix_ms, backup).await,
+    let backup = job.back_up_files(&frozen, &previous, unix_ms);
+    let record = match server {
+        Some(server) => server.run(&previous, unix_ms, backup).await,
         None => backup.await,
     };
+
     match (record.failure, record.spread.filter(|spread| spread.needs_filling())) {
         (Some(failure), _) => bail!("the backup failed: {}", failure.error),
         (_, Some(spread)) => bail!("a friend lacks shares: {spread:?}"),

@@ -36,7 +36,7 @@ pub const GROUP: Group = Group {
 /// The sizes; `THERMIDOR_BENCH_PERCENT` scales them.
 const BYTES: u64 = 1 << 30;
 const SLOW_BYTES: u64 = 256 << 20;
-/// What each vault sends over a slow line, bytes a second.
+/// What each vault sends over a slow line, in bytes a second.
 const SLOW_LINE: u64 = 2 << 20;
 const FRIENDS: [&str; 5] = [ALICE, "plaine", "lac", "port", "colline"];
 const TAHOE: &str = "Tahoe-LAFS";
@@ -45,27 +45,32 @@ const TAHOE: &str = "Tahoe-LAFS";
 struct HomeCost {
     seconds: f64,
     own: OwnCost,
-    /// The peak of the largest process, which is restic or the home's own, MiB.
+    /// The peak of the largest process, which is restic or the home's own.
     largest_mib: f64,
 }
 
-fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     let percent: u64 = setting("THERMIDOR_BENCH_PERCENT", 100)?;
     ensure!(percent > 0, "THERMIDOR_BENCH_PERCENT must not be 0");
-    let [bytes, slow_bytes] = [BYTES, SLOW_BYTES].map(|size| size * percent / 100);
-    let dir = tempfile::tempdir_in(&ground.scratch).context("make a folder")?;
+    let bytes = BYTES * percent / 100;
+    let slow_bytes = SLOW_BYTES * percent / 100;
+
+    let dir = tempfile::tempdir_in(&environment.scratch).context("make a folder")?;
     let source = dir.path().join("large");
     let slow_source = dir.path().join("slow");
     files::write_large(&source, bytes)?;
     files::write_large(&slow_source, slow_bytes)?;
 
-    ground.log(format!("one file of {} MiB, spread over five vaults", bytes >> 20));
-    let (backup, restore, stored) = round_trip(ground, &source, &FRIENDS, None)?;
-    ground.log("the same file with Tahoe-LAFS");
-    let theirs = tahoe::round_trip(tempfile::tempdir_in(&ground.scratch)?.path(), &source.join("large"))?;
-    ground.log(format!("{} MiB over lines of 2 MiB/s, from five vaults and from one", slow_bytes >> 20));
+    environment.log(format!("one file of {} MiB, spread over five vaults", bytes >> 20));
+    let (backup, restore, stored) = round_trip(environment, &source, &FRIENDS, None)?;
+
+    environment.log("the same file with Tahoe-LAFS");
+    let theirs =
+        tahoe::round_trip(tempfile::tempdir_in(&environment.scratch)?.path(), &source.join("large"))?;
+
+    environment.log(format!("{} MiB over lines of 2 MiB/s, from five vaults and from one", slow_bytes >> 20));
     let speed = |friends| {
-        let (_, restore, _) = round_trip(ground, &slow_source, friends, Some(SLOW_LINE))?;
+        let (_, restore, _) = round_trip(environment, &slow_source, friends, Some(SLOW_LINE))?;
         anyhow::Ok(slow_bytes as f64 / f64::from(1 << 20) / restore.seconds)
     };
     let from_five = speed(&FRIENDS)?;
@@ -102,12 +107,12 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
 /// Backs a folder up to new vaults, and restores it; a single friend gets a copy. Returns the costs of both, and the bytes
 /// that the vaults store. `line` limits what each sends during the restore.
 fn round_trip(
-    ground: &BenchEnvironment,
+    environment: &BenchEnvironment,
     source: &Path,
     friends: &[&str],
     line: Option<u64>,
 ) -> Result<(HomeCost, HomeCost, u64)> {
-    let dir = tempfile::tempdir_in(&ground.scratch).context("make a folder")?;
+    let dir = tempfile::tempdir_in(&environment.scratch).context("make a folder")?;
     let place = dir.path();
     let restored = dir.path().join("restored");
     let step = |step, files: &Path, line| {
@@ -117,18 +122,21 @@ fn round_trip(
         command.args(["--format=%M", "--output"]).arg(place.join("peak")).arg(std::env::current_exe()?);
         command.args([home::COMMAND, step]).arg(place.join("home")).arg(files);
         command.args(vaults.iter().map(|vault| vault.at.to_string())).stdin(Stdio::null());
+
         let begun = Instant::now();
-        let done = command.output().context("start GNU time")?;
+        let output = command.output().context("start GNU time")?;
         let seconds = begun.elapsed().as_secs_f64();
-        ensure!(done.status.success(), "{command:?}: {}", String::from_utf8_lossy(&done.stderr));
+        ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+
         let kib: f64 = std::fs::read_to_string(place.join("peak"))?.trim().parse()?;
-        let own: OwnCost = serde_json::from_slice(&done.stdout)?;
-        ground.log(format!(
+        let own: OwnCost = serde_json::from_slice(&output.stdout)?;
+        environment.log(format!(
             "{step}: {seconds:.1} s; processor: {:.1} s, and {:.1} s for restic",
             own.cpu_s, own.restic_cpu_s
         ));
         Ok(HomeCost { seconds, own, largest_mib: kib / 1024.0 })
     };
+
     let backup = step("backup", source, None)?;
     let restore = step("restore", &restored, line)?;
     ensure!(files::fingerprint(&restored)? == files::fingerprint(source)?, "the restored files differ");

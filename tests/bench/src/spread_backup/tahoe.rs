@@ -11,14 +11,14 @@ use thermidor_tests::homes::friends::files;
 
 const SERVERS: usize = 5;
 /// How long the grid may take to start.
-const START_MAX: Duration = Duration::from_secs(180);
+const START_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// The costs of the client alone, as those of the vaults don't count either.
 pub struct TahoeCost {
     pub up_cpu_s: f64,
     pub down_cpu_s: f64,
     pub peak_mib: f64,
-    /// At all servers, in bytes.
+    /// The bytes that all servers store.
     pub stored: u64,
 }
 
@@ -28,13 +28,13 @@ fn output(command: &mut Command) -> Result<String> {
     Ok(String::from_utf8(done.stdout)?.trim().to_owned())
 }
 
-fn wait_for<T>(what: &str, mut found: impl FnMut() -> Option<T>) -> Result<T> {
+fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> Result<T> {
     let begun = Instant::now();
     loop {
-        if let Some(found) = found() {
-            return Ok(found);
+        if let Some(value) = poll() {
+            return Ok(value);
         }
-        ensure!(begun.elapsed() < START_MAX, "Tahoe-LAFS: no {what}");
+        ensure!(begun.elapsed() < START_TIMEOUT, "Tahoe-LAFS: no {what}");
         std::thread::sleep(Duration::from_millis(500));
     }
 }
@@ -57,6 +57,8 @@ pub fn round_trip(place: &Path, file: &Path) -> Result<TahoeCost> {
         let port = format!("--port=tcp:{}:interface={}", at.port(), at.ip());
         anyhow::Ok(vec![verb.to_owned(), port, format!("--location=tcp:{at}")])
     };
+
+    // The servers and the client find each other through the introducer.
     let mut grid = vec![start("introducer", &listening("create-introducer")?)?];
     let address = || {
         std::fs::read_to_string(place.join("introducer/private/introducer.furl"))
@@ -69,6 +71,7 @@ pub fn round_trip(place: &Path, file: &Path) -> Result<TahoeCost> {
             [listening("create-node")?, vec![introducer.clone(), "--webport=none".into()]].concat();
         grid.push(start(&format!("server-{number}"), &arguments)?);
     }
+
     let web = free_port()?;
     let webport = format!("--webport=tcp:{}:interface={}", web.port(), web.ip());
     let arguments =
@@ -80,24 +83,32 @@ pub fn round_trip(place: &Path, file: &Path) -> Result<TahoeCost> {
             .arg(format!("http://{web}/{path}"));
         curl
     };
+
     wait_for("connection to all servers", || {
         let status: serde_json::Value = serde_json::from_str(&output(&mut curl("?t=json")).ok()?).ok()?;
-        let is_connected = |server: &&serde_json::Value| {
-            server["connection_status"]
-                .as_str()
-                .is_some_and(|status| status.to_lowercase().starts_with("connected"))
-        };
-        (status["servers"].as_array()?.iter().filter(is_connected).count() == SERVERS).then_some(())
+        (connected_servers(&status)? == SERVERS).then_some(())
     })?;
 
     let used = || processor_seconds(client.id()).map(|(own, _)| own);
     let before = used()?;
-    let back = place.join("downloaded");
+    let downloaded = place.join("downloaded");
     let capability = output(curl("uri").arg("--upload-file").arg(file))?;
     let between = used()?;
-    output(curl(&format!("uri/{capability}")).arg("--output").arg(&back))?;
+    output(curl(&format!("uri/{capability}")).arg("--output").arg(&downloaded))?;
     let after = used()?;
-    output(Command::new("cmp").args([file, &back]))?;
+    output(Command::new("cmp").args([file, &downloaded]))?;
+
+    let stored = stored_bytes(place)?;
+    Ok(TahoeCost {
+        up_cpu_s: between - before,
+        down_cpu_s: after - between,
+        peak_mib: peak_mib(client.id())?,
+        stored,
+    })
+}
+
+/// The size of the shares at all servers.
+fn stored_bytes(place: &Path) -> Result<u64> {
     let mut stored = 0;
     for number in 0..SERVERS {
         stored += files(&place.join(format!("server-{number}/storage/shares")))?
@@ -105,10 +116,15 @@ pub fn round_trip(place: &Path, file: &Path) -> Result<TahoeCost> {
             .map(|(_, bytes)| bytes)
             .sum::<u64>();
     }
-    Ok(TahoeCost {
-        up_cpu_s: between - before,
-        down_cpu_s: after - between,
-        peak_mib: peak_mib(client.id())?,
-        stored,
-    })
+    Ok(stored)
+}
+
+/// How many servers the client's status shows as connected.
+fn connected_servers(status: &serde_json::Value) -> Option<usize> {
+    let is_connected = |server: &&serde_json::Value| {
+        server["connection_status"]
+            .as_str()
+            .is_some_and(|status| status.to_lowercase().starts_with("connected"))
+    };
+    Some(status["servers"].as_array()?.iter().filter(is_connected).count())
 }

@@ -24,7 +24,7 @@ pub const GROUP: Group = Group {
 /// The number of clients for each figure.
 const CLIENTS: [u32; 2] = [1, 16];
 const SIDES: [Storage; 3] = [Storage::Directory, Storage::Volume, Storage::Gluster];
-/// How long each run of pgbench takes, s; `THERMIDOR_BENCH_SECONDS` overrides it.
+/// How long each run of pgbench takes; `THERMIDOR_BENCH_SECONDS` overrides it.
 const TIME_S: u32 = 3;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -34,9 +34,9 @@ pub(super) struct DatabaseReport {
     rates: [BTreeMap<Storage, Vec<f64>>; 2],
 }
 
-fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
-    ground.log(Postgres::version()?);
-    let report: DatabaseReport = machine::measure(ground, GROUP.name, GROUP.figures, false)?;
+fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
+    environment.log(Postgres::version()?);
+    let report: DatabaseReport = machine::measure(environment, GROUP.name, GROUP.figures, false)?;
     let mut figures = Vec::new();
     for (name, rates) in GROUP.figures.iter().copied().zip(&report.rates) {
         let figure = figure_of_sides(name, "1/s", &report.gluster, |side| {
@@ -52,6 +52,7 @@ pub(super) fn run(orders: &Orders) -> Result<DatabaseReport> {
     let seconds = setting("THERMIDOR_BENCH_SECONDS", TIME_S)?;
     let mut report = DatabaseReport { gluster: Gluster::name()?, ..DatabaseReport::default() };
     let mut sides = Sides::make(&orders.dir, orders.address)?;
+
     let mut servers = BTreeMap::new();
     for side in SIDES {
         println!("  filling a database on {side:?}");
@@ -63,6 +64,7 @@ pub(super) fn run(orders: &Orders) -> Result<DatabaseReport> {
         );
         servers.insert(side, server.with_context(|| format!("PostgreSQL on {side:?}"))?);
     }
+
     for round in rounds()? {
         for (clients, rates) in CLIENTS.into_iter().zip(&mut report.rates) {
             let mut line = format!("round {round}, {clients:>2} clients:");
@@ -77,6 +79,7 @@ pub(super) fn run(orders: &Orders) -> Result<DatabaseReport> {
             sides.check_replicas()?;
         }
     }
+
     for (side, server) in &servers {
         server.check().with_context(|| format!("the database on {side:?}"))?;
     }

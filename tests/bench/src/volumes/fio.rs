@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-/// The file's size, MiB.
+/// The size of the file.
 const SIZE_MIB: u64 = 256;
 
 /// The fields of fio's report that are used here.
@@ -61,9 +61,9 @@ struct Latency {
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct SyncedWrites {
     pub iops: f64,
-    /// Median time of an fsync, ms.
+    /// The median time of an fsync.
     pub sync_p50_ms: f64,
-    /// The 99th percentile, ms.
+    /// The 99th percentile of an fsync's time.
     pub sync_p99_ms: f64,
 }
 
@@ -71,17 +71,18 @@ fn run(file: &Path, args: &[&str]) -> Result<Job> {
     let mut command = Command::new("fio");
     command.args(["--name=bench", "--ioengine=psync", "--output-format=json", "--filename"]);
     command.arg(file).arg(format!("--size={SIZE_MIB}m")).args(args);
-    let said = command.output().context("start fio")?;
-    let error = String::from_utf8_lossy(&said.stderr).trim().to_owned();
-    ensure!(said.status.success(), "fio on {}: {error}", file.display());
-    parse(&String::from_utf8_lossy(&said.stdout))
+
+    let output = command.output().context("start fio")?;
+    let error = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+    ensure!(output.status.success(), "fio on {}: {error}", file.display());
+    parse(&String::from_utf8_lossy(&output.stdout))
 }
 
 /// Parses a report, which may follow warnings.
 fn parse(text: &str) -> Result<Job> {
     let from = text.find("\n{").map_or(0, |at| at + 1);
-    let said: FioReport = serde_json::from_str(&text[from..]).context("fio's report")?;
-    let job = said.jobs.into_iter().next().context("fio reported no job")?;
+    let report: FioReport = serde_json::from_str(&text[from..]).context("fio's report")?;
+    let job = report.jobs.into_iter().next().context("fio reported no job")?;
     ensure!(job.error == 0, "fio's job failed with {}", job.error);
     Ok(job)
 }
@@ -97,7 +98,7 @@ pub fn seq_read(file: &Path) -> Result<f64> {
     megabytes(job.read.io_bytes, job.job_runtime)
 }
 
-/// How much is written sequentially, GB.
+/// How many gigabytes are written sequentially.
 pub fn gigabytes() -> f64 {
     (SIZE_MIB << 20) as f64 / 1e9
 }
@@ -144,6 +145,7 @@ mod tests {
                  \"job_runtime\": 2003 }} ] }}"
             )
         };
+
         let job = parse(&report(0)).unwrap();
         assert_eq!((job.write.iops, job.job_runtime), (328.5, 2003.0));
         assert_eq!(job.sync.lat_ns.percentile["50.000000"], 3_686_400.0);

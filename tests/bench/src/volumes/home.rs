@@ -30,15 +30,17 @@ pub const NODES: [NodeId; 3] = [1, 2, 3];
 /// The radiator whose replica is synced.
 pub const STANDBY: NodeId = 3;
 const PORT: u16 = 47_113;
-/// A home's default, ms.
+/// A home's default.
 const REPLICA_TIMEOUT_MS: u64 = 500;
+
 /// How long steps that are not measured may take.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// A step that goes through all data may be as slow as this, bytes/s.
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+/// A step that goes through all data may be as slow as this, in bytes a second.
 const RATE_MIN: u64 = 20 << 20;
 /// How often a step is checked whose time is not measured, and one whose time is.
-const LOOK: Duration = Duration::from_millis(20);
-const LOOK_TIMED: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const TIMED_POLL_INTERVAL: Duration = Duration::from_millis(2);
+
 const SERVICE: &str = "mail";
 
 /// The command with which this program runs as a volume process.
@@ -82,9 +84,11 @@ pub fn run_replica(orders: &str) -> Result<()> {
         eprintln!("refused: {refused}");
     }
     priority::raise(priority::OTHERS);
+
     let ProcessArguments { node, root, volume_dir, listen, scrub_interval_ms } =
         serde_json::from_str(orders).context("orders")?;
     tracing_subscriber::fmt().with_writer(std::io::stderr).with_max_level(tracing::Level::INFO).init();
+
     let dir = root.join(node.to_string());
     let raft = root.join("raft.sock");
     let options = VolumeOptions {
@@ -105,6 +109,7 @@ pub fn run_replica(orders: &str) -> Result<()> {
         pace: scrub_interval_ms.map_or_else(Pace::default, endless_pace),
         trim_interval: Duration::from_secs(24 * 3600),
     };
+
     std::fs::create_dir_all(&options.dir)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     Ok(runtime.block_on(run(options))?)
@@ -115,6 +120,27 @@ pub fn run_watchdog(arguments: &[OsString]) -> Result<()> {
     let watch = watchdog::Watch::from_arguments(arguments).context("only volume processes start this")?;
     watchdog::run(&watch, std::io::stdin())?;
     Ok(())
+}
+
+/// The record of a volume that has no replicas yet.
+fn new_volume_record(size_bytes: u64) -> Result<Volume> {
+    let service = ServiceName::new(SERVICE).map_err(|e| anyhow::anyhow!("{e}"))?;
+    Ok(Volume {
+        service,
+        driver: Default::default(),
+        size_bytes,
+        replicas_wanted: NODES.len() as u32,
+        durability: 2,
+        on_degraded: OnDegraded::Continue,
+        port: PORT,
+        epoch: 0,
+        active: None,
+        replicas: BTreeMap::new(),
+        in_sync: BTreeSet::new(),
+        set_version: 0,
+        passed_over: Default::default(),
+        settled: Default::default(),
+    })
 }
 
 /// Records a replica with a new identity.
@@ -128,7 +154,7 @@ fn add_replica(raft: &Raft, node: NodeId) -> Result<()> {
 
 struct Radiator {
     ip: IpAddr,
-    places: VolumePaths,
+    paths: VolumePaths,
     control: VolumeControl,
     page: LeasePage,
     child: Option<Child>,
@@ -144,29 +170,15 @@ pub struct VolumeHome {
 }
 
 impl VolumeHome {
-    /// Starts them in that folder, with a volume of this size that is not attached. Each has its replica in one
-    /// of `disks`.
+    /// Starts the processes in `root`, with a volume of this size that is not attached. Each has its replica in one of
+    /// `disks`.
     pub fn start(root: &Path, disks: [PathBuf; 3], size_bytes: u64) -> Result<Self> {
         tls::issue(root, &NODES)?;
+
         let mut state = State::default();
-        let service = ServiceName::new(SERVICE).map_err(|e| anyhow::anyhow!("{e}"))?;
-        let record = Volume {
-            service,
-            driver: Default::default(),
-            size_bytes,
-            replicas_wanted: NODES.len() as u32,
-            durability: 2,
-            on_degraded: OnDegraded::Continue,
-            port: PORT,
-            epoch: 0,
-            active: None,
-            replicas: BTreeMap::new(),
-            in_sync: BTreeSet::new(),
-            set_version: 0,
-            passed_over: Default::default(),
-            settled: Default::default(),
-        };
+        let record = new_volume_record(size_bytes)?;
         state.volumes.insert(volume()?, record);
+
         let mut radiators = BTreeMap::new();
         for (node, disk) in NODES.into_iter().zip(disks) {
             let ip = address(node);
@@ -179,20 +191,23 @@ impl VolumeHome {
                 std::fs::create_dir_all(dir).with_context(|| format!("make {}", dir.display()))?;
             }
             let page = LeasePage::create(&dir.join("leases")).context("make a lease page")?;
-            let places = VolumePaths { dir: disk.join(format!("mail-{node}")) };
+            let paths = VolumePaths { dir: disk.join(format!("mail-{node}")) };
             let control = VolumeControl::new(&dir, volume()?);
-            radiators.insert(node, Radiator { ip, places, control, page, child: None });
+            radiators.insert(node, Radiator { ip, paths, control, page, child: None });
         }
+
         let raft = Arc::new(Raft::new(state));
         for node in NODES {
             add_replica(&raft, node)?;
         }
+
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let listener = {
             let _inside = runtime.enter();
             UnixListener::bind(root.join("raft.sock")).context("listen for proposals")?
         };
         runtime.spawn(raft.clone().serve(listener));
+
         let mut home = Self { root: root.to_owned(), raft, radiators, scrub_interval_ms: None, runtime };
         for node in NODES {
             home.launch(node)?;
@@ -209,7 +224,7 @@ impl VolumeHome {
         let orders = ProcessArguments {
             node,
             root: self.root.clone(),
-            volume_dir: self.radiator(node)?.places.dir.clone(),
+            volume_dir: self.radiator(node)?.paths.dir.clone(),
             listen: self.radiator(node)?.ip,
             scrub_interval_ms: self.scrub_interval_ms,
         };
@@ -217,10 +232,13 @@ impl VolumeHome {
             [std::env::current_exe()?.into(), REPLICA.into(), serde_json::to_string(&orders)?.into()];
         let log = self.root.join(format!("{node}.log"));
         let child = VolumeControl::command(&command, &log)?.spawn().context("start a volume process")?;
+
         let radiator = self.radiators.get_mut(&node).with_context(|| format!("no radiator {node}"))?;
         radiator.child = Some(child);
         let control = radiator.control.clone();
-        self.until("a volume process to answer", LOOK, || Ok(self.runtime.block_on(control.is_running())))?;
+        self.until("a volume process to answer", POLL_INTERVAL, || {
+            Ok(self.runtime.block_on(control.is_running()))
+        })?;
         self.configure(node)
     }
 
@@ -239,8 +257,8 @@ impl VolumeHome {
     }
 
     fn configure_all(&self) -> Result<()> {
-        let mut run = self.radiators.iter().filter(|(_, radiator)| radiator.child.is_some());
-        run.try_for_each(|(node, _)| self.configure(*node))
+        let mut running = self.radiators.iter().filter(|(_, radiator)| radiator.child.is_some());
+        running.try_for_each(|(node, _)| self.configure(*node))
     }
 
     /// Makes a radiator the active in a new epoch and returns the volume's mount point. `lost` is the previous active,
@@ -256,7 +274,7 @@ impl VolumeHome {
     }
 
     /// Sends a request to a radiator's process.
-    pub fn ask<T>(
+    pub fn call<T>(
         &self,
         node: NodeId,
         request: impl AsyncFnOnce(&VolumeControl) -> Result<T, ControlError>,
@@ -270,31 +288,36 @@ impl VolumeHome {
 
     /// The status of the active's process.
     pub fn status(&self) -> Result<Status> {
-        self.ask(self.active()?, async |control| control.status().await)
+        self.call(self.active()?, async |control| control.status().await)
     }
 
     pub fn detach(&self) -> Result<()> {
-        self.ask(self.active()?, async |control| control.detach(false).await)
+        self.call(self.active()?, async |control| control.detach(false).await)
     }
 
     /// Restarts all processes. They then compare the replicas again and again, with this interval between two extents.
     pub fn restart_comparing(&mut self, scrub_interval_ms: u64) -> Result<()> {
         self.detach()?;
         self.scrub_interval_ms = Some(scrub_interval_ms);
-        NODES.into_iter().try_for_each(|node| self.kill9(node))?;
-        NODES.into_iter().try_for_each(|node| self.launch(node))?;
+        for node in NODES {
+            self.kill9(node)?;
+        }
+        for node in NODES {
+            self.launch(node)?;
+        }
         self.promote(self.active()?, None)?;
         self.until_in_sync()
     }
 
-    /// Compares all replicas at full speed. An error unless they were equal without any repair.
+    /// Compares all replicas at full speed. Fails unless they were equal without any repair.
     pub fn compare_replicas(&self) -> Result<()> {
-        let pass = self.ask(self.active()?, async |control| control.check().await)?;
+        let pass = self.call(self.active()?, async |control| control.check().await)?;
         let mut record = ScrubRecord::default();
-        self.until("the comparison to end", LOOK, || {
+        self.until("the comparison to end", POLL_INTERVAL, || {
             record = self.status()?.scrub.unwrap_or_default();
             Ok(record.pass >= pass && !record.running)
         })?;
+
         let are_equal = record.replicas_match() && record.repaired_ever == 0;
         ensure!(are_equal && record.compared.len() == NODES.len(), "the replicas differ: {record:?}");
         Ok(())
@@ -306,7 +329,7 @@ impl VolumeHome {
         self.compare_replicas()
     }
 
-    /// kill -9 of a radiator's process.
+    /// Kills a radiator's process (-9).
     pub fn kill9(&mut self, node: NodeId) -> Result<()> {
         let child = self.radiators.get_mut(&node).and_then(|radiator| radiator.child.take());
         let mut child = child.context("it does not run")?;
@@ -316,7 +339,7 @@ impl VolumeHome {
     }
 
     pub fn until_in_sync(&self) -> Result<()> {
-        self.until("all three to be in sync", LOOK, || {
+        self.until("all three to be in sync", POLL_INTERVAL, || {
             self.configure_all()?;
             Ok(self.record()?.in_sync.len() == NODES.len())
         })
@@ -325,7 +348,7 @@ impl VolumeHome {
     /// Kills a standby's process, and waits until its replica has left the in-sync set.
     pub fn lose(&mut self, node: NodeId) -> Result<()> {
         self.kill9(node)?;
-        self.until("a replica to be dropped", LOOK, || Ok(!self.record()?.in_sync.contains(&node)))
+        self.until("a replica to be dropped", POLL_INTERVAL, || Ok(!self.record()?.in_sync.contains(&node)))
     }
 
     /// Deletes a lost replica, and records a new one on the same radiator.
@@ -334,9 +357,10 @@ impl VolumeHome {
         let removed = self.raft.apply(Command::RemoveReplica { volume: volume()?, set_was, node });
         ensure!(!self.record()?.replicas.contains_key(&node), "a replica was not removed: {removed:?}");
         self.configure_all()?;
-        let places = &self.radiator(node)?.places;
-        places.unprotect()?;
-        std::fs::remove_dir_all(&places.dir).with_context(|| format!("remove {}", places.dir.display()))?;
+
+        let paths = &self.radiator(node)?.paths;
+        paths.unprotect()?;
+        std::fs::remove_dir_all(&paths.dir).with_context(|| format!("remove {}", paths.dir.display()))?;
         add_replica(&self.raft, node)?;
         self.configure_all()
     }
@@ -346,22 +370,24 @@ impl VolumeHome {
     pub fn time_sync(&mut self, node: NodeId) -> Result<Duration> {
         self.launch(node)?;
         let control = &self.radiator(node)?.control;
-        self.until("the active to connect", LOOK_TIMED, || {
+        self.until("the active to connect", TIMED_POLL_INTERVAL, || {
             let state = self.runtime.block_on(control.status())?.state;
             Ok(matches!(state, ReplicaState::Resyncing | ReplicaState::Following))
         })?;
         let began = Instant::now();
-        self.until("a replica to be in sync", LOOK_TIMED, || Ok(self.record()?.in_sync.contains(&node)))?;
+        self.until("a replica to be in sync", TIMED_POLL_INTERVAL, || {
+            Ok(self.record()?.in_sync.contains(&node))
+        })?;
         Ok(began.elapsed())
     }
 
     pub fn image(&self, node: NodeId) -> Result<PathBuf> {
-        Ok(self.radiator(node)?.places.image())
+        Ok(self.radiator(node)?.paths.image())
     }
 
     /// The image files of all radiators.
     pub fn images(&self) -> Vec<PathBuf> {
-        self.radiators.values().map(|radiator| radiator.places.image()).collect()
+        self.radiators.values().map(|radiator| radiator.paths.image()).collect()
     }
 
     /// Ids of the running processes.
@@ -369,7 +395,7 @@ impl VolumeHome {
         self.radiators.values().filter_map(|radiator| radiator.child.as_ref()).map(Child::id).collect()
     }
 
-    /// An error if a process has ended unexpectedly.
+    /// Fails if a process has ended unexpectedly.
     pub fn check_running(&mut self) -> Result<()> {
         for (node, radiator) in &mut self.radiators {
             let ended = radiator.child.as_mut().map(Child::try_wait).transpose()?.flatten();
@@ -380,12 +406,12 @@ impl VolumeHome {
         Ok(())
     }
 
-    fn until(&self, what: &str, look: Duration, mut now: impl FnMut() -> Result<bool>) -> Result<()> {
+    fn until(&self, what: &str, interval: Duration, mut is_done: impl FnMut() -> Result<bool>) -> Result<()> {
         let began = Instant::now();
-        let timeout = PATIENCE + Duration::from_secs(self.record()?.size_bytes / RATE_MIN);
-        while !now()? {
+        let timeout = STEP_TIMEOUT + Duration::from_secs(self.record()?.size_bytes / RATE_MIN);
+        while !is_done()? {
             ensure!(began.elapsed() < timeout, "after {} s still waiting for {what}", timeout.as_secs());
-            std::thread::sleep(look);
+            std::thread::sleep(interval);
         }
         Ok(())
     }
@@ -399,8 +425,8 @@ impl Drop for VolumeHome {
                 child.kill().ok();
                 child.wait().ok();
             }
-            if let Err(e) = radiator.places.unprotect() {
-                eprintln!("something of {} is left to the lab's end: {e}", radiator.places.dir.display());
+            if let Err(e) = radiator.paths.unprotect() {
+                eprintln!("something of {} is left to the lab's end: {e}", radiator.paths.dir.display());
             }
         }
     }

@@ -18,10 +18,11 @@ use thermidor_tests::setting;
 
 /// How often the active process is killed; `THERMIDOR_BENCH_RUNS` overrides it.
 const RUNS: usize = 20;
-/// How long fio writes blocks of 4 KiB, s; `THERMIDOR_BENCH_SECONDS` overrides it.
+/// How long fio writes blocks of 4 KiB; `THERMIDOR_BENCH_SECONDS` overrides it.
 const FIO_S: NonZeroU64 = NonZeroU64::new(2).unwrap();
 /// Measured network round trips.
 const ROUND_TRIPS: usize = 2000;
+
 /// The file that stays for all rounds and is overwritten.
 const OVERWRITTEN: &str = "overwritten";
 /// The file of a workload that makes its own.
@@ -29,17 +30,19 @@ const NEW: &str = "new";
 
 /// Measures the wanted figures.
 pub fn run(orders: &Orders) -> Result<Report> {
-    let say = |text: &str| println!("  {text}");
+    let log = |text: &str| println!("  {text}");
     let wanted = orders.wanted();
     let workloads = DiskWorkload::needed_for(&wanted);
     let time = Duration::from_secs(setting("THERMIDOR_BENCH_SECONDS", FIO_S)?.get());
     let mut report = Report { round_trip_ms: round_trips()?, gluster: Gluster::name()?, ..Report::default() };
+
     let mut sides = Sides::make(&orders.dir, orders.address)?;
     if workloads.contains(&DiskWorkload::Overwrite) || workloads.contains(&DiskWorkload::Overwrite32) {
         for side in Storage::ALL {
             prepare_overwrites(&sides, side)?;
         }
     }
+
     for round in rounds()? {
         for &workload in &workloads {
             let mut line = format!("round {round}, {workload:?}:");
@@ -51,15 +54,16 @@ pub fn run(orders: &Orders) -> Result<Report> {
                     report.add(*measure, side, value);
                 }
             }
-            say(&line);
+            log(&line);
             sides.check_replicas()?;
         }
     }
-    report.rss_mib = sides.home.pids().into_iter().map(most_memory).collect::<Result<_>>()?;
+
+    report.rss_mib = sides.home.pids().into_iter().map(peak_memory_mib).collect::<Result<_>>()?;
     if wanted.contains(&TAKEOVER) {
         let mount = sides.dir(Storage::Volume);
         let runs = setting("THERMIDOR_BENCH_RUNS", RUNS)?;
-        report.failovers = failover::run(&mut sides.home, mount, runs, &say)?;
+        report.failovers = failover::run(&mut sides.home, mount, runs, &log)?;
     }
     Ok(report)
 }
@@ -112,18 +116,17 @@ fn one_turn(
     })
 }
 
-/// Processor time of these processes, s.
+/// The processor time of these processes, in seconds.
 fn processor_time(pids: &[u32]) -> Result<f64> {
-    let of = |pid: &u32| -> Result<u64> { ticks(&fs::read_to_string(format!("/proc/{pid}/stat"))?) };
-    Ok(pids.iter().map(of).sum::<Result<u64>>()? as f64 / TICKS)
+    let ticks_of = |pid: &u32| -> Result<u64> { ticks(&fs::read_to_string(format!("/proc/{pid}/stat"))?) };
+    Ok(pids.iter().map(ticks_of).sum::<Result<u64>>()? as f64 / TICKS)
 }
 
-/// Peak memory of a process, MiB.
-fn most_memory(pid: u32) -> Result<f64> {
+fn peak_memory_mib(pid: u32) -> Result<f64> {
     Ok(field(&fs::read_to_string(format!("/proc/{pid}/status"))?, "VmHWM")? as f64 / 1024.0)
 }
 
-/// Times of round trips over loopback, with 4 KiB sent and one byte returned, ms.
+/// Times round trips over loopback in milliseconds, with 4 KiB sent and one byte returned.
 fn round_trips() -> Result<Vec<f64>> {
     let listener = TcpListener::bind("127.0.0.1:0").context("listen")?;
     let mut near = TcpStream::connect(listener.local_addr()?)?;
@@ -131,10 +134,12 @@ fn round_trips() -> Result<Vec<f64>> {
     for end in [&near, &far] {
         end.set_nodelay(true)?;
     }
+
     let echo = std::thread::spawn(move || {
         let mut bytes = [0; 4096];
         while far.read_exact(&mut bytes).is_ok() && far.write_all(&[1]).is_ok() {}
     });
+
     let mut samples = Vec::new();
     for _ in 0..ROUND_TRIPS {
         let began = Instant::now();
@@ -142,6 +147,7 @@ fn round_trips() -> Result<Vec<f64>> {
         near.read_exact(&mut [0])?;
         samples.push(began.elapsed().as_secs_f64() * 1000.0);
     }
+
     drop(near);
     ensure!(echo.join().is_ok(), "the other end of the round trips failed");
     Ok(samples)

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 
 pub const GIGABIT_MB_PER_S: f64 = 125.0;
 const PORT: u16 = 47_114;
-const PATIENCE: Duration = Duration::from_secs(10);
+const LISTEN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// While this is kept, 1 Gbit/s reaches an address. Answers, and other addresses, have no limit.
+/// While this is kept, 1 Gbit/s reaches an address. Responses, and other addresses, have no limit.
 pub struct GigabitLimit;
 
 fn tc(line: &str) -> Result<String> {
@@ -47,8 +47,9 @@ impl Drop for GigabitLimit {
 /// Waits until a program listens at that address.
 pub fn wait_for_listener(address: SocketAddr) -> Result<()> {
     let address = address.to_string();
-    let listens =
-        wait_until(PATIENCE, || tool("ss", &["-Hltn", "src", &address]).is_ok_and(|text| !text.is_empty()));
+    let listens = wait_until(LISTEN_TIMEOUT, || {
+        tool("ss", &["-Hltn", "src", &address]).is_ok_and(|text| !text.is_empty())
+    });
     ensure!(listens, "nothing listens on {address}");
     Ok(())
 }
@@ -67,6 +68,7 @@ pub fn time_dd(from: &Path, ip: IpAddr, to: &Path) -> Result<Duration> {
            dd of="$0" bs=1M iflag=fullblock conv=notrunc,fsync status=none"#
     );
     let send = format!(r#"dd if="$0" bs=1M status=none | socat -u -b 1048576 STDIN TCP:{address}"#);
+
     // After an error the receiver ends with the lab.
     let mut receiver = Command::new("bash")
         .args(["-o", "pipefail", "-c", &receive])
@@ -74,6 +76,7 @@ pub fn time_dd(from: &Path, ip: IpAddr, to: &Path) -> Result<Duration> {
         .spawn()
         .context("start bash")?;
     wait_for_listener(address)?;
+
     let began = Instant::now();
     tool("bash", &["-o", "pipefail", "-c", &send, &from.to_string_lossy()])?;
     let status = receiver.wait().context("wait for dd")?;

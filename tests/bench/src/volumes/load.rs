@@ -12,6 +12,7 @@ const DELIVERERS: usize = 8;
 const MESSAGE_BYTES: usize = 10_240;
 /// How long mail is delivered.
 const MAIL_TIME: Duration = Duration::from_secs(3);
+
 /// Number of small files.
 const FILES: usize = 1000;
 const FILE_BYTES: usize = 4096;
@@ -19,10 +20,10 @@ const FILE_BYTES: usize = 4096;
 const FILES_PER_FOLDER: usize = 100;
 
 /// Waits until a condition is true, for at most this time; returns whether it is.
-pub fn wait_until(within: Duration, mut now: impl FnMut() -> bool) -> bool {
+pub fn wait_until(timeout: Duration, mut is_done: impl FnMut() -> bool) -> bool {
     let began = Instant::now();
-    while !now() {
-        if began.elapsed() > within {
+    while !is_done() {
+        if began.elapsed() > timeout {
             return false;
         }
         std::thread::sleep(Duration::from_millis(50));
@@ -64,8 +65,9 @@ pub fn deliver_until(
             fs::create_dir_all(&path).with_context(|| format!("make {}", path.display()))?;
         }
     }
+
     let failed = AtomicBool::new(false);
-    let one = |n: usize| {
+    let run_deliverer = |n: usize| {
         let mut acknowledged = Vec::new();
         while !stop() && !failed.load(Ordering::Relaxed) {
             match deliver(&maildir(n), &format!("{run}-{n}-{}", acknowledged.len())) {
@@ -78,10 +80,12 @@ pub fn deliver_until(
         }
         (acknowledged, None)
     };
+
     let all: Vec<_> = std::thread::scope(|scope| {
-        let started: Vec<_> = (0..DELIVERERS).map(|n| scope.spawn(move || one(n))).collect();
+        let started: Vec<_> = (0..DELIVERERS).map(|n| scope.spawn(move || run_deliverer(n))).collect();
         started.into_iter().map(|t| t.join().unwrap_or_else(|p| std::panic::resume_unwind(p))).collect()
     });
+
     let mut acknowledged = Vec::new();
     let mut error = None;
     for (paths, failure) in all {
@@ -97,6 +101,7 @@ pub fn mail(dir: &Path) -> Result<f64> {
     let began = Instant::now();
     let (acknowledged, error) = deliver_until(&dir, "mail", &|| began.elapsed() >= MAIL_TIME)?;
     let seconds = began.elapsed().as_secs_f64();
+
     if let Some(error) = error {
         return Err(error).with_context(|| format!("deliver in {}", dir.display()));
     }
@@ -108,11 +113,11 @@ pub fn mail(dir: &Path) -> Result<f64> {
 
 /// The messages that are missing or changed.
 pub fn missing(acknowledged: &[PathBuf]) -> Vec<PathBuf> {
-    let whole = |path: &Path| {
+    let is_whole = |path: &Path| {
         let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
         fs::read(path).is_ok_and(|bytes| bytes == content(&name))
     };
-    acknowledged.iter().filter(|path| !whole(path)).cloned().collect()
+    acknowledged.iter().filter(|path| !is_whole(path)).cloned().collect()
 }
 
 /// Creates small files, then syncs the file system; returns files/s.
@@ -120,7 +125,8 @@ pub fn small_files(dir: &Path) -> Result<f64> {
     let dir = dir.join("small");
     fs::create_dir(&dir).with_context(|| format!("make {}", dir.display()))?;
     let bytes = [7_u8; FILE_BYTES];
-    let whole = File::open(&dir)?;
+    let file_system = File::open(&dir)?;
+
     let began = Instant::now();
     for n in 0..FILES {
         let folder = dir.join((n / FILES_PER_FOLDER).to_string());
@@ -129,9 +135,10 @@ pub fn small_files(dir: &Path) -> Result<f64> {
         }
         fs::write(folder.join(n.to_string()), bytes)?;
     }
-    rustix::fs::syncfs(&whole).context("syncfs")?;
+    rustix::fs::syncfs(&file_system).context("syncfs")?;
     let seconds = began.elapsed().as_secs_f64();
-    drop(whole);
+
+    drop(file_system);
     fs::remove_dir_all(&dir).with_context(|| format!("remove {}", dir.display()))?;
     Ok(FILES as f64 / seconds)
 }
@@ -146,8 +153,10 @@ mod tests {
         let count = std::sync::atomic::AtomicUsize::new(0);
         let stop = || count.fetch_add(1, Ordering::Relaxed) > 40;
         let (acknowledged, error) = deliver_until(dir.path(), "t", &stop).unwrap();
+
         assert!(error.is_none() && !acknowledged.is_empty());
         assert!(missing(&acknowledged).is_empty());
+
         fs::write(&acknowledged[0], "else").unwrap();
         assert_eq!(missing(&acknowledged), [acknowledged[0].clone()]);
         fs::remove_file(&acknowledged[0]).unwrap();

@@ -34,7 +34,7 @@ impl Orders {
     }
 
     /// Leaves the report for [`measure`].
-    pub(super) fn answer(&self, report: &impl Serialize) -> Result<()> {
+    pub(super) fn write_report(&self, report: &impl Serialize) -> Result<()> {
         let path = self.dir.join(REPORT);
         fs::write(&path, serde_json::to_vec(report)?).with_context(|| format!("write {}", path.display()))
     }
@@ -42,7 +42,7 @@ impl Orders {
 
 /// Measures these figures of a group on a new machine, and returns the report.
 pub fn measure<T: DeserializeOwned>(
-    ground: &BenchEnvironment,
+    environment: &BenchEnvironment,
     group: &str,
     figures: &[&str],
     with_engine: bool,
@@ -53,28 +53,31 @@ pub fn measure<T: DeserializeOwned>(
     let lab = Lab::new(&name, &[MACHINE], options)?;
     lab.engines_ready()?;
     let machine = lab.radiator(MACHINE)?;
+
     // The data folder as a path on the machine: on the measured disk, and short enough for sockets.
     let dir = format!("/run/thermidor-lab/{}/{MACHINE}/data", lab.name());
-    let seen = machine.dir().join("data");
+    let host_dir = machine.dir().join("data");
+
     let mut command = machine.command("sh")?;
     command.args(["-c", r#"mount --make-rshared / && exec "$@""#, "lab"]);
     command.arg(std::env::current_exe().context("where this program is")?);
     command.args([INSIDE, group, &dir, &machine.address().to_string()]).args(figures);
     let status = command.status().context("measure in the lab")?;
-    keep_logs(ground, &seen);
-    ensure!(status.success(), "measuring in the lab failed; logs are in {}", ground.scratch.display());
-    let path = seen.join(REPORT);
+    keep_logs(environment, &host_dir);
+    ensure!(status.success(), "measuring in the lab failed; logs are in {}", environment.scratch.display());
+
+    let path = host_dir.join(REPORT);
     let text = fs::read(&path).with_context(|| format!("read {}", path.display()))?;
     serde_json::from_slice(&text).with_context(|| format!("{} is not a report", path.display()))
 }
 
 /// Copies the processes' logs, which would be removed with the lab.
-fn keep_logs(ground: &BenchEnvironment, dir: &Path) {
+fn keep_logs(environment: &BenchEnvironment, dir: &Path) {
     for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         let path = entry.path();
         if path.extension().is_some_and(|extension| extension == "log")
             && let Some(name) = path.file_name()
-            && let Err(e) = fs::copy(&path, ground.scratch.join(name))
+            && let Err(e) = fs::copy(&path, environment.scratch.join(name))
         {
             eprintln!("{}: {e}", path.display());
         }

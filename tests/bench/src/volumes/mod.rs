@@ -32,7 +32,7 @@ use anyhow::{Result, bail, ensure};
 use comfy_table::{CellAlignment, ContentArrangement, Table};
 pub use home::{REPLICA, WATCHDOG, run_replica, run_watchdog};
 pub use machine::{INSIDE, Orders};
-use report::{CPU_PER_GB, Measure, PROCESS_RSS, Report, Storage, TAKEOVER, figure_of_sides};
+use report::{CPU_PER_GB, Measure, MeasureLabel, PROCESS_RSS, Report, Storage, TAKEOVER, figure_of_sides};
 pub use slow_disk::{SLOW_DISK, serve_slow_disk};
 use workloads::DiskWorkload;
 
@@ -57,10 +57,10 @@ pub const GROUP: Group = Group {
     run: measure,
 };
 
-fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     let wanted = GROUP.wanted_figures()?;
     let with_engine = DiskWorkload::needed_for(&wanted).contains(&DiskWorkload::Postfix);
-    let report: Report = machine::measure(ground, GROUP.name, &wanted, with_engine)?;
+    let report: Report = machine::measure(environment, GROUP.name, &wanted, with_engine)?;
     println!("{}", table(&report));
     figures(&report, &wanted)
 }
@@ -68,10 +68,10 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
 /// Runs a group's measurement on the lab's machine.
 pub fn run_inside(orders: &Orders) -> Result<()> {
     match orders.group.as_str() {
-        name if name == GROUP.name => orders.answer(&inside::run(orders)?),
-        name if name == database::GROUP.name => orders.answer(&database::run(orders)?),
-        name if name == sync::GROUP.name => orders.answer(&sync::run(orders)?),
-        name if name == household::GROUP.name => orders.answer(&household::run(orders)?),
+        name if name == GROUP.name => orders.write_report(&inside::run(orders)?),
+        name if name == database::GROUP.name => orders.write_report(&database::run(orders)?),
+        name if name == sync::GROUP.name => orders.write_report(&sync::run(orders)?),
+        name if name == household::GROUP.name => orders.write_report(&household::run(orders)?),
         name => bail!("the group `{name}` does not run here"),
     }
 }
@@ -96,12 +96,13 @@ fn aim(measure: Measure, report: &Report) -> Option<Bound> {
 fn figures(report: &Report, wanted: &[&str]) -> Result<Vec<Figure>> {
     let mut figures = Vec::new();
     for measure in Measure::ALL {
-        let (name, unit, _) = measure.words();
+        let MeasureLabel { name, unit, .. } = measure.label();
         if wanted.contains(&name) {
             let figure = figure_of_sides(name, unit, &report.gluster, |side| report.of(measure, side))?;
             figures.push(Figure { aim: aim(measure, report), ..figure });
         }
     }
+
     let alone = [
         (TAKEOVER, "s", &report.failovers, 0.5, Some(Bound::AtMost(0.3))),
         (PROCESS_RSS, "MiB", &report.rss_mib, 1.0, Some(Bound::AtMost(64.0))),
@@ -132,8 +133,9 @@ fn table(report: &Report) -> Table {
         "volume / GlusterFS",
         "volume / folder",
     ]);
+
     for &measure in report.samples.keys() {
-        let (_, unit, words) = measure.words();
+        let MeasureLabel { unit, description, .. } = measure.label();
         let cell = |side| {
             let samples = report.of(measure, side);
             if samples.is_empty() {
@@ -149,11 +151,12 @@ fn table(report: &Report) -> Table {
             }
             number(quantile(ours, 0.5) / quantile(theirs, 0.5))
         };
-        let mut row = vec![words.to_owned(), unit.to_owned()];
+        let mut row = vec![description.to_owned(), unit.to_owned()];
         row.extend(Storage::ALL.map(cell));
         row.extend([ratio(Storage::Gluster), ratio(Storage::Directory)]);
         table.add_row(row);
     }
+
     for column in 2..8 {
         if let Some(column) = table.column_mut(column) {
             column.set_cell_alignment(CellAlignment::Right);

@@ -13,10 +13,10 @@ use thermidor_lab::client::{Stop, load};
 use thermidor_services::recipe::mail::mail_image;
 
 const SENDERS: u64 = 8;
-/// How long messages are sent, s.
+/// How long messages are sent.
 const TIME_S: u64 = 4;
-/// How long it may take to start, and to stop.
-const SETTLE: Duration = Duration::from_secs(30);
+/// How long Postfix may take to greet.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 const CONTAINER: &str = "bench-postfix";
 const TO: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 25);
 
@@ -68,10 +68,10 @@ wait $child
 "#;
 
 fn docker(args: &[&str]) -> Result<String> {
-    let said = Command::new("docker").args(args).output().context("start docker")?;
-    let error = String::from_utf8_lossy(&said.stderr).trim().to_owned();
-    ensure!(said.status.success(), "`docker {}`: {error}", args[0]);
-    Ok(String::from_utf8_lossy(&said.stdout).into_owned())
+    let output = Command::new("docker").args(args).output().context("start docker")?;
+    let error = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+    ensure!(output.status.success(), "`docker {}`: {error}", args[0]);
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// The container; removed when this is dropped.
@@ -86,13 +86,13 @@ impl Drop for Container {
 }
 
 /// The last lines of the container's log.
-fn last_words() -> Result<String> {
+fn log_tail() -> Result<String> {
     let logs =
         Command::new("docker").args(["logs", "--tail", "20", CONTAINER]).output().context("start docker")?;
     Ok([logs.stdout, logs.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat())
 }
 
-/// How many messages it accepts per second, with its files in that folder. No accepted message may be missing
+/// Returns how many messages Postfix accepts per second, with its files in `dir`. No accepted message may be missing
 /// afterwards.
 pub fn accepted_per_second(dir: &Path) -> Result<f64> {
     let dir = dir.join("postfix");
@@ -114,10 +114,13 @@ pub fn accepted_per_second(dir: &Path) -> Result<f64> {
         "-c",
         SCRIPT,
     ])?;
+
     let boxes: Vec<String> = (0..SENDERS).map(|n| format!("u{n}@bench.example")).collect();
     // The port opens long before Postfix can greet, since its first processes wait for earlier writes.
-    let greets = wait_until(SETTLE, || Smtp::open(TO, "sender@elsewhere.example", &boxes[..1]).is_ok());
-    ensure!(greets, "Postfix does not greet: {}", last_words()?);
+    let greets =
+        wait_until(START_TIMEOUT, || Smtp::open(TO, "sender@elsewhere.example", &boxes[..1]).is_ok());
+    ensure!(greets, "Postfix does not greet: {}", log_tail()?);
+
     let next = std::sync::atomic::AtomicUsize::new(0);
     let load = Load { count: None, prefix: "bench".into(), parallel: SENDERS, pause_ms: 0, limit_s: TIME_S };
     let delivered = load::run(&load, &Stop::default(), || {
@@ -129,13 +132,14 @@ pub fn accepted_per_second(dir: &Path) -> Result<f64> {
         !delivered.acknowledged.is_empty(),
         "nothing was accepted: {:?}; {}",
         delivered.not_opened,
-        last_words()?
+        log_tail()?
     );
+
     docker(&["stop", "--time", "10", CONTAINER])?;
     drop(container);
     let accepted = delivered.acknowledged.len();
-    let there = messages(&dir)?;
-    ensure!(there >= accepted, "{accepted} messages were accepted, {there} are there");
+    let stored = messages(&dir)?;
+    ensure!(stored >= accepted, "{accepted} messages were accepted, {stored} are there");
     // Without deliveries Postfix slows each sender down to a message a second, on any disk.
     ensure!(std::fs::read_dir(dir.join("boxes"))?.next().is_some(), "nothing was delivered");
     std::fs::remove_dir_all(&dir).with_context(|| format!("remove {}", dir.display()))?;
@@ -149,6 +153,7 @@ fn messages(dir: &Path) -> Result<usize> {
     for mailbox in std::fs::read_dir(dir.join("boxes"))? {
         folders.push(mailbox?.path().join("new"));
     }
+
     let mut count = 0;
     while let Some(folder) = folders.pop() {
         for entry in std::fs::read_dir(&folder).with_context(|| format!("read {}", folder.display()))? {

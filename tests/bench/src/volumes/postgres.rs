@@ -16,7 +16,7 @@ const AS_POSTGRES: [&str; 5] =
 const SCALE: &str = "--scale=16";
 /// pgbench would take the name of the user who starts it.
 const DATABASE: &str = "postgres";
-const PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 const SUMS: &str = "SELECT (SELECT sum(abalance) FROM pgbench_accounts), (SELECT sum(tbalance) FROM pgbench_tellers), \
     (SELECT sum(bbalance) FROM pgbench_branches), (SELECT sum(delta) FROM pgbench_history), \
     (SELECT count(*) FROM pgbench_history)";
@@ -44,7 +44,7 @@ fn as_postgres(program: &str, args: &[&str]) -> Result<String> {
 }
 
 impl Postgres {
-    /// Its name and version.
+    /// PostgreSQL's name and version.
     pub fn version() -> Result<String> {
         tool(&format!("{}/postgres", programs()?), &["--version"])
     }
@@ -52,12 +52,14 @@ impl Postgres {
     /// Makes a database in `data` and fills it. The server listens only on a socket in `socket_dir`.
     pub fn start(data: &Path, socket_dir: &Path, log: &Path) -> Result<Self> {
         let programs = programs()?;
-        let [data, socket_dir] = [data, socket_dir].map(|path| path.to_string_lossy().into_owned());
+        let data = data.to_string_lossy().into_owned();
+        let socket_dir = socket_dir.to_string_lossy().into_owned();
         tool("install", &["-d", "-m", "0700", "-o", "postgres", "-g", "postgres", &data, &socket_dir])?;
         as_postgres(
             &format!("{programs}/initdb"),
             &["--auth=trust", "--locale=C", "--encoding=UTF8", "-D", &data],
         )?;
+
         let program = format!("{programs}/postgres");
         // Autovacuum would work while another side is measured.
         let command = [
@@ -74,8 +76,9 @@ impl Postgres {
         let server =
             ChildProcess::start(Path::new("setpriv"), AS_POSTGRES.iter().copied().chain(command), &[], log)?;
         let postgres = Self { programs, data, socket_dir, committed: 0, _server: server };
-        let is_ready = wait_until(PATIENCE, || postgres.client("pg_isready", &[]).is_ok());
+        let is_ready = wait_until(START_TIMEOUT, || postgres.client("pg_isready", &[]).is_ok());
         ensure!(is_ready, "PostgreSQL does not answer; see {}", log.display());
+
         postgres.client("pgbench", &["--initialize", "--quiet", SCALE, DATABASE])?;
         postgres.settle()?;
         Ok(postgres)
@@ -101,7 +104,7 @@ impl Postgres {
     pub fn pgbench(&mut self, clients: u32, seconds: u32) -> Result<f64> {
         let clients = format!("--client={clients}");
         let time = format!("--time={seconds}");
-        // Its own vacuum would empty the history, which is checked at the end.
+        // pgbench's own vacuum would empty the history, which is checked at the end.
         let text =
             self.client("pgbench", &["--builtin=tpcb-like", "--no-vacuum", &clients, &time, DATABASE])?;
         let (committed, per_second) = parse(&text).with_context(|| format!("pgbench printed: {text}"))?;
@@ -110,7 +113,7 @@ impl Postgres {
         Ok(per_second)
     }
 
-    /// An error unless every committed transaction is in all four tables.
+    /// Fails unless every committed transaction is in all four tables.
     pub fn check(&self) -> Result<()> {
         check_sums(&self.query(SUMS)?, self.committed)
     }
@@ -138,7 +141,7 @@ fn parse(text: &str) -> Result<(u64, f64)> {
     Ok((committed, after("tps =")?.parse()?))
 }
 
-/// Checks the answer to [`SUMS`].
+/// Checks the result of [`SUMS`].
 fn check_sums(row: &str, committed: u64) -> Result<()> {
     let numbers = row.split('|').map(str::parse).collect::<Result<Vec<i64>, _>>();
     let numbers = numbers.with_context(|| format!("these are not sums: {row}"))?;

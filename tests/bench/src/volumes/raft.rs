@@ -50,29 +50,30 @@ impl Raft {
         while let Ok((stream, _)) = listener.accept().await {
             let raft = self.clone();
             tokio::spawn(async move {
-                if let Err(e) = raft.answer(stream).await {
+                if let Err(e) = raft.handle(stream).await {
                     eprintln!("a proposal was not answered: {e:#}");
                 }
             });
         }
     }
 
-    async fn answer(&self, stream: UnixStream) -> Result<()> {
+    async fn handle(&self, stream: UnixStream) -> Result<()> {
         let mut stream = BufReader::new(stream);
         let mut line = String::new();
         stream.read_line(&mut line).await?;
-        let mut answer = serde_json::to_vec(&self.apply(serde_json::from_str(&line)?))?;
-        answer.push(b'\n');
-        Ok(stream.write_all(&answer).await?)
+        let mut response = serde_json::to_vec(&self.apply(serde_json::from_str(&line)?))?;
+        response.push(b'\n');
+        Ok(stream.write_all(&response).await?)
     }
 }
 
-/// Sends a volume process's command to it.
+/// Sends a volume process's command to the [`Raft`] at this socket.
 pub async fn propose(socket: &Path, command: &Command) -> Result<Outcome> {
     let mut stream = BufReader::new(UnixStream::connect(socket).await?);
     let mut line = serde_json::to_vec(command)?;
     line.push(b'\n');
     stream.write_all(&line).await?;
+
     let mut line = String::new();
     stream.read_line(&mut line).await?;
     Ok(serde_json::from_str(&line)?)

@@ -22,31 +22,33 @@ impl RandomData {
             let file = File::options().write(true).create(true).truncate(false).open(path);
             files.push(file.with_context(|| format!("open {}", path.display()))?);
         }
+
         let mut stream = blake3::Hasher::new().update(&seed.to_le_bytes()).finalize_xof();
-        let mut piece = vec![0; MIB];
+        let mut chunk = vec![0; MIB];
         let mut hashes = HashSet::new();
         for _ in 0..mib {
-            stream.fill(&mut piece);
-            hashes.extend(piece.chunks(BLOCK_BYTES).map(blake3::hash));
+            stream.fill(&mut chunk);
+            hashes.extend(chunk.chunks(BLOCK_BYTES).map(blake3::hash));
             for file in &mut files {
-                file.write_all(&piece).context("write the data")?;
+                file.write_all(&chunk).context("write the data")?;
             }
         }
+
         files.iter().try_for_each(File::sync_all).context("fsync the data")?;
         Ok(Self(hashes))
     }
 
-    /// An error unless every block is somewhere in that file, which consists of whole MiB.
+    /// Fails unless every block is somewhere in that file, which consists of whole MiB.
     pub fn check_in(&self, path: &Path) -> Result<()> {
         let file = File::open(path).with_context(|| format!("open {}", path.display()))?;
-        let mut piece = vec![0; MIB];
+        let mut chunk = vec![0; MIB];
         let mut lacking = self.0.clone();
         for at in (0..file.metadata()?.len()).step_by(MIB) {
             if lacking.is_empty() {
                 break;
             }
-            file.read_exact_at(&mut piece, at).with_context(|| format!("read {}", path.display()))?;
-            for block in piece.chunks(BLOCK_BYTES) {
+            file.read_exact_at(&mut chunk, at).with_context(|| format!("read {}", path.display()))?;
+            for block in chunk.chunks(BLOCK_BYTES) {
                 lacking.remove(&blake3::hash(block));
             }
         }
@@ -66,9 +68,11 @@ mod tests {
         let other = dir.path().join("other");
         let earlier = RandomData::write(1, 1, &[one.as_path(), other.as_path()]).unwrap();
         earlier.check_in(&other).unwrap();
+
         let later = RandomData::write(2, 1, &[one.as_path()]).unwrap();
         later.check_in(&one).unwrap();
         assert!(later.check_in(&other).is_err());
+
         File::options().write(true).open(&one).unwrap().write_all_at(b"changed", 5000).unwrap();
         let error = later.check_in(&one).unwrap_err().to_string();
         assert!(error.ends_with("lacks 1 of 256 blocks"), "{error}");

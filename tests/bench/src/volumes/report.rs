@@ -26,16 +26,16 @@ pub const TAKEOVER: &str = "volume_takeover_p50";
 pub const PROCESS_RSS: &str = "volume_process_rss";
 pub const CPU_PER_GB: &str = "volume_cpu_per_gb";
 
-/// The figure for the rounds of the volume, beside those of GlusterFS, which has this name, and of the folder.
+/// The figure for the rounds of the volume, beside those of the folder and of GlusterFS, whose name is `gluster`.
 pub fn figure_of_sides<'a>(
     name: &'static str,
     unit: &'static str,
     gluster: &str,
-    of: impl Fn(Storage) -> &'a [f64],
+    samples_of: impl Fn(Storage) -> &'a [f64],
 ) -> Result<Figure> {
-    let plain = of(Storage::Directory);
+    let plain = samples_of(Storage::Directory);
     ensure!(!plain.is_empty(), "{name} was not measured in a folder");
-    let figure = compared(name, unit, of(Storage::Volume), gluster, of(Storage::Gluster))?;
+    let figure = compared(name, unit, samples_of(Storage::Volume), gluster, samples_of(Storage::Gluster))?;
     Ok(figure.with_plain_folder(quantile(plain, 0.5), plain.to_vec()))
 }
 
@@ -62,6 +62,14 @@ pub enum Measure {
     Postfix,
 }
 
+/// How a [`Measure`] appears in figures and tables.
+pub struct MeasureLabel {
+    /// The name of its figure.
+    pub name: &'static str,
+    pub unit: &'static str,
+    pub description: &'static str,
+}
+
 impl Measure {
     pub const ALL: [Measure; 9] = [
         Measure::FsyncIops,
@@ -75,9 +83,8 @@ impl Measure {
         Measure::Postfix,
     ];
 
-    /// The figure's name, its unit, and a description.
-    pub fn words(self) -> (&'static str, &'static str, &'static str) {
-        match self {
+    pub fn label(self) -> MeasureLabel {
+        let (name, unit, description) = match self {
             Measure::FsyncIops => ("volume_fsync_iops", "1/s", "4k overwrite, fsync each"),
             Measure::FsyncP50 => ("volume_fsync_p50", "ms", "its fsync, median"),
             Measure::FsyncP99 => ("volume_fsync_p99", "ms", "its fsync, 99 of 100"),
@@ -87,7 +94,8 @@ impl Measure {
             Measure::Mail => ("volume_mail", "1/s", "mail-like, messages"),
             Measure::SmallFiles => ("volume_small_files", "1/s", "small files, made and synced"),
             Measure::Postfix => ("volume_postfix", "1/s", "Postfix, accepted messages"),
-        }
+        };
+        MeasureLabel { name, unit, description }
     }
 }
 
@@ -95,13 +103,13 @@ impl Measure {
 pub struct Report {
     /// All samples, one for each round.
     pub samples: BTreeMap<Measure, BTreeMap<Storage, Vec<f64>>>,
-    /// Times from the promotion of the next radiator until the volume is mounted there, s.
+    /// The seconds from the promotion of the next radiator until the volume is mounted there.
     pub failovers: Vec<f64>,
-    /// Peak memory of each volume process, MiB.
+    /// The peak memory of each volume process.
     pub rss_mib: Vec<f64>,
-    /// Processor time of all three volume processes per GB of sequential writes, s.
+    /// The processor time of all three volume processes per GB of sequential writes.
     pub cpu_s_per_gb: Vec<f64>,
-    /// Times of a network round trip between two processes, ms.
+    /// The times of network round trips between two processes.
     pub round_trip_ms: Vec<f64>,
     pub gluster: String,
 }

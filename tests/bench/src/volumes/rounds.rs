@@ -15,7 +15,7 @@ pub fn rounds() -> Result<RangeInclusive<usize>> {
     Ok(1..=rounds.get())
 }
 
-/// The sides in the order of this round. It is reversed in every second one, so that no side always follows the same.
+/// The sides in the order of this round. Every second round reverses it, so that no side always follows the same one.
 pub fn in_turn<T, const N: usize>(round: usize, mut sides: [T; N]) -> [T; N] {
     if round.is_multiple_of(2) {
         sides.reverse();

@@ -21,44 +21,46 @@ const DISK_BYTES: u64 = 4 * SIZE_BYTES;
 pub struct Sides {
     pub home: VolumeHome,
     gluster: Gluster,
-    looped: Looped,
+    looped: LoopFileSystem,
     directory: PathBuf,
     volume: PathBuf,
     /// The version of the in-sync set once it had all three replicas.
     set_version: u64,
-    /// They come last, so that they outlive their users.
+    /// The disks come last, so that they outlive their users.
     disks: BTreeMap<Storage, Vec<SlowDisk>>,
 }
 
 /// ext4 on a loop device over a plain file.
-struct Looped {
+struct LoopFileSystem {
     file: PathBuf,
     point: PathBuf,
 }
 
-impl Looped {
-    /// Creates it with the options of a volume's file system.
+impl LoopFileSystem {
+    /// Creates and mounts the file system, with the options of a volume's.
     fn make(dir: &Path) -> Result<Self> {
         let file = dir.join("file");
         let point = dir.join("mnt");
         std::fs::create_dir_all(&point)?;
         File::create(&file)?.set_len(SIZE_BYTES)?;
+
         let path = file.to_string_lossy();
         let at = point.to_string_lossy();
         let lazy = "lazy_itable_init=1,lazy_journal_init=1";
         tool("mkfs.ext4", &["-q", "-F", "-m", "0", "-i", "16384", "-E", lazy, "-J", "size=32", &path])?;
+
         let device = Command::new("losetup").args(["--find", "--show", "--direct-io=on", &path]).output()?;
         let device = String::from_utf8(device.stdout).context("the loop device's name")?;
         ensure!(!device.trim().is_empty(), "no loop device for {path}");
         let mounted = tool("mount", &["-o", "noinit_itable", device.trim(), &at]);
-        // If it is mounted, the kernel detaches it after the unmount.
+        // If the device is mounted, the kernel detaches it after the unmount.
         tool("losetup", &["--detach", device.trim()])?;
         mounted?;
         Ok(Self { file, point })
     }
 }
 
-impl Drop for Looped {
+impl Drop for LoopFileSystem {
     fn drop(&mut self) {
         if let Err(e) = tool("umount", &[&self.point.to_string_lossy()]) {
             eprintln!("left to the lab's end: {e:#}");
@@ -67,7 +69,7 @@ impl Drop for Looped {
 }
 
 impl Sides {
-    /// Creates all four in that folder.
+    /// Creates all four sides in `root`.
     pub fn make(root: &Path, address: Ipv4Addr) -> Result<Self> {
         let folder_disk = SlowDisk::make(&root.join("folder"), DISK_BYTES)?;
         let loop_disk = SlowDisk::make(&root.join("loop"), DISK_BYTES)?;
@@ -75,7 +77,7 @@ impl Sides {
         let volume_disks = SlowDisk::make_three(&root.join("volume"), DISK_BYTES)?;
 
         let directory = folder_disk.mount();
-        let looped = Looped::make(&loop_disk.mount())?;
+        let looped = LoopFileSystem::make(&loop_disk.mount())?;
         let bricks = gluster_disks.each_ref().map(SlowDisk::mount);
         let gluster = Gluster::start(&root.join("gluster"), bricks, address)?;
         let home = VolumeHome::start(root, volume_disks.each_ref().map(SlowDisk::mount), SIZE_BYTES)?;
@@ -93,7 +95,7 @@ impl Sides {
         Ok(Self { home, gluster, looped, directory, volume, set_version, disks })
     }
 
-    /// An error if the volume has been without one of its replicas, which would have spared it work.
+    /// Fails if the volume has been without one of its replicas, which would have spared it work.
     pub fn check_replicas(&mut self) -> Result<()> {
         self.home.check_running()?;
         ensure!(
@@ -127,6 +129,7 @@ impl Sides {
             Storage::Volume => files.extend(self.home.images()),
             Storage::Gluster => files.extend(self.gluster.bricks().iter().map(|brick| brick.join(file))),
         }
+
         for path in files {
             let open = File::open(&path).with_context(|| format!("open {}", path.display()))?;
             // Unwritten pages would stay in the cache, so write them first.

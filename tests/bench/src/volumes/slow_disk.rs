@@ -61,7 +61,7 @@ impl SlowDisk {
         Ok(disk)
     }
 
-    /// Creates one for each replica below that folder.
+    /// Creates a disk for each replica below `dir`.
     pub fn make_three(dir: &Path, size_bytes: u64) -> Result<[Self; 3]> {
         let make = |name: &str| Self::make(&dir.join(name), size_bytes);
         Ok([make("disk1")?, make("disk2")?, make("disk3")?])
@@ -132,7 +132,7 @@ pub fn serve_slow_disk(dir: &Path) -> Result<()> {
 struct DiskServer {
     file: File,
     size_bytes: u64,
-    /// The kernel wants the same one for each open.
+    /// The kernel wants the same backing for each open.
     backing: OnceLock<BackingId>,
 }
 

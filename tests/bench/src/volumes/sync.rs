@@ -36,7 +36,8 @@ const CASES: [SyncCase; 4] = [
     SyncCase { is_first: true, is_gigabit: true },
     SyncCase { is_first: false, is_gigabit: true },
 ];
-/// The size of the data, MiB; `THERMIDOR_BENCH_MIB` overrides it.
+
+/// The size of the data; `THERMIDOR_BENCH_MIB` overrides it.
 const DATA_MIB: u64 = 512;
 /// Less would be resent from the active's memory of recent writes.
 const DATA_MIN_MIB: u64 = 64;
@@ -50,9 +51,9 @@ pub(super) struct SyncRates {
     dd: Vec<f64>,
 }
 
-fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     let wanted = GROUP.wanted_figures()?;
-    let report: BTreeMap<String, SyncRates> = machine::measure(ground, GROUP.name, &wanted, false)?;
+    let report: BTreeMap<String, SyncRates> = machine::measure(environment, GROUP.name, &wanted, false)?;
     let mut figures = Vec::new();
     for name in wanted {
         let rates = report.get(name).with_context(|| format!("{name} was not measured"))?;
@@ -66,6 +67,7 @@ fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
 pub(super) fn run(orders: &Orders) -> Result<BTreeMap<String, SyncRates>> {
     let mib = setting("THERMIDOR_BENCH_MIB", DATA_MIB)?;
     ensure!(mib >= DATA_MIN_MIB, "THERMIDOR_BENCH_MIB must be at least {DATA_MIN_MIB}");
+
     let wanted = orders.wanted();
     let mut sides = SyncSides::make(&orders.dir, mib)?;
     let mut report: BTreeMap<String, SyncRates> = BTreeMap::new();
@@ -106,7 +108,7 @@ impl SyncSides {
         Ok(Self { home, in_volume, dd_from, dd_to, mib, seed: 0, data })
     }
 
-    /// Returns our rate and that of `dd`, MB/s.
+    /// Returns our rate and that of `dd`, in MB/s.
     fn one_round(&mut self, case: SyncCase, round: usize) -> Result<(f64, f64)> {
         self.home.until_in_sync()?;
         self.home.lose(STANDBY)?;
@@ -118,6 +120,7 @@ impl SyncSides {
             self.data =
                 RandomData::write(self.seed, self.mib, &[self.in_volume.as_path(), self.dd_from.as_path()])?;
         }
+
         let _limit = case.is_gigabit.then(|| GigabitLimit::to(address(STANDBY))).transpose()?;
         let mut ours = Duration::ZERO;
         let mut dd = Duration::ZERO;
@@ -130,8 +133,11 @@ impl SyncSides {
                 self.data.check_in(&self.dd_to)?;
             }
         }
+
         self.home.check_running()?;
-        let [ours, dd] = [ours, dd].map(|time| (self.mib << 20) as f64 / 1e6 / time.as_secs_f64());
+        let rate = |time: Duration| (self.mib << 20) as f64 / 1e6 / time.as_secs_f64();
+        let ours = rate(ours);
+        let dd = rate(dd);
         let is_possible = !case.is_gigabit || ours.max(dd) < 1.05 * GIGABIT_MB_PER_S;
         ensure!(is_possible, "{ours:.0} MB/s, and {dd:.0} MB/s of dd: that is more than the link carries");
         Ok((ours, dd))

@@ -24,6 +24,7 @@ pub fn issue(root: &Path, nodes: &[NodeId]) -> Result<()> {
     authority.distinguished_name.push(DnType::CommonName, "bench home");
     std::fs::write(root.join("ca.crt"), authority.clone().self_signed(&key)?.der())?;
     let issuer = Issuer::new(authority, key);
+
     for node in nodes {
         let key = KeyPair::generate()?;
         let mut leaf = CertificateParams::new(vec![NAME.to_owned()])?;
@@ -40,9 +41,11 @@ pub fn link(root: &Path, node: NodeId, nodes: &[NodeId]) -> Result<PeerTls> {
     let mut roots = RootCertStore::empty();
     roots.add(std::fs::read(root.join("ca.crt"))?.into())?;
     let roots = Arc::new(roots);
+
     let key_bytes = std::fs::read(root.join(format!("{node}.key")))?;
     let key = || -> PrivateKeyDer<'static> { PrivatePkcs8KeyDer::from(key_bytes.clone()).into() };
     let chain = vec![certificate(root, node)?];
+
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build()?;
     let server = ServerConfig::builder_with_provider(provider.clone())
@@ -53,6 +56,7 @@ pub fn link(root: &Path, node: NodeId, nodes: &[NodeId]) -> Result<PeerTls> {
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
         .with_client_auth_cert(chain, key())?;
+
     let known: Vec<_> = nodes.iter().map(|n| Ok((*n, certificate(root, *n)?))).collect::<Result<_>>()?;
     Ok(PeerTls {
         node,

@@ -3,16 +3,16 @@
 use anyhow::{Context, Result, ensure};
 use std::process::Command;
 
-/// Returns its output. If it fails, the error has all that it printed.
+/// Runs a program and returns its output. If it fails, the error has all that it printed.
 pub fn tool(program: &str, args: &[&str]) -> Result<String> {
-    let said = Command::new(program).args(args).output().with_context(|| format!("start {program}"))?;
+    let output = Command::new(program).args(args).output().with_context(|| format!("start {program}"))?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
     ensure!(
-        said.status.success(),
+        output.status.success(),
         "`{program} {}`: {} {}",
         args.join(" "),
-        text(&said.stdout),
-        text(&said.stderr)
+        text(&output.stdout),
+        text(&output.stderr)
     );
-    Ok(text(&said.stdout))
+    Ok(text(&output.stdout))
 }

@@ -24,7 +24,7 @@ impl DiskWorkload {
         Self::Postfix,
     ];
 
-    /// What it measures.
+    /// What the workload measures.
     pub fn measures(self) -> &'static [Measure] {
         match self {
             Self::Sequence => &[Measure::SeqRead],
@@ -37,12 +37,12 @@ impl DiskWorkload {
         }
     }
 
-    /// Those that these figures need. The most memory is that after all of them.
+    /// The workloads that these figures need. The peak memory is measured after all workloads.
     pub fn needed_for(figures: &[&str]) -> Vec<Self> {
         let is_needed = |workload: &Self| {
             figures.contains(&PROCESS_RSS)
                 || (*workload == Self::Sequence && figures.contains(&CPU_PER_GB))
-                || workload.measures().iter().any(|measure| figures.contains(&measure.words().0))
+                || workload.measures().iter().any(|measure| figures.contains(&measure.label().name))
         };
         Self::ALL.into_iter().filter(is_needed).collect()
     }
@@ -55,7 +55,7 @@ mod tests {
     #[test]
     fn a_figure_needs_only_its_workload() {
         for measure in Measure::ALL {
-            assert_eq!(DiskWorkload::needed_for(&[measure.words().0]).len(), 1, "{measure:?}");
+            assert_eq!(DiskWorkload::needed_for(&[measure.label().name]).len(), 1, "{measure:?}");
         }
         assert_eq!(
             DiskWorkload::needed_for(&["volume_fsync_iops", "volume_fsync_p99"]),

@@ -22,9 +22,11 @@ pub const SCATTERED_TIME: &str = "catch_up_scattered_time";
 
 const RSYNC: &str = "rsync";
 const RSYNC_PORT: u16 = 47_115;
+
 /// A catch-up is cut so often, after equal shares of what was missed.
 const CUTS: u64 = 8;
 const CUT_POLL_INTERVAL: Duration = Duration::from_millis(10);
+
 const BLOCKS: u64 = 400;
 const BLOCK_BYTES: u64 = 4096;
 /// This is more than the active remembers, so that it can't simply repeat the writes that follow.
@@ -143,6 +145,7 @@ pub fn measure_scattered(library: &mut PhotoLibrary, report: &mut HouseholdRepor
         println!(
             "  round {round}, scattered blocks, Thermidor and rsync: {seconds:.2?} s, {sent_mib:.1?} MiB"
         );
+
         report.add(&library.size.figure(SCATTERED_SENT), sent_mib[0], Some((RSYNC, sent_mib[1])), None);
         report.add(&library.size.figure(SCATTERED_TIME), seconds[0], Some((RSYNC, seconds[1])), None);
     }
@@ -152,9 +155,9 @@ pub fn measure_scattered(library: &mut PhotoLibrary, report: &mut HouseholdRepor
 /// Overwrites blocks at equal distances on both sides. Each round has other blocks, so that none hides an earlier loss.
 fn change_blocks(library: &PhotoLibrary, round: u64) -> Result<()> {
     let rewritten = File::create(library.mount.join("rewritten"))?;
-    let piece = vec![round as u8; MIB as usize / 4];
+    let chunk = vec![round as u8; MIB as usize / 4];
     for _ in 0..4 * REWRITTEN_MIB {
-        rewritten.write_all_at(&piece, 0)?;
+        rewritten.write_all_at(&chunk, 0)?;
         rewritten.sync_data()?;
     }
 

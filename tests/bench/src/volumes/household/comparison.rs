@@ -35,7 +35,7 @@ pub fn measure_reads(library: &PhotoLibrary, report: &mut HouseholdReport) -> Re
     Ok(())
 }
 
-/// Gives the volume the pace of a full one of 2 TB, and projects the length of that one's pass from what a disk reads.
+/// Gives the volume the pace of a full volume of 2 TB, and projects the length of such a pass from what a disk reads.
 pub fn measure_pace(library: &mut PhotoLibrary, report: &mut HouseholdReport) -> Result<()> {
     let full_volume = ScrubRecord { extents: FULL_VOLUME_BYTES / EXTENT_BYTES, ..ScrubRecord::default() };
     library.home.restart_comparing(Pace::default().interval_ms(&full_volume, 0))?;

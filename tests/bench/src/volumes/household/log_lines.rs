@@ -21,17 +21,17 @@ pub const LINE: &[u8] = &[b'x'; 100];
 const LINES_PER_S: u64 = 10;
 /// The kernel writes a folder's files back every 30 to 35 s, so this covers two of its periods.
 const WINDOW_S: u64 = 70;
-/// They fill more than two blocks.
+/// The lines that a log has beforehand, which fill more than two blocks.
 const EARLIER_LINES: usize = 100;
 const FOLDER_DISK_MIB: u64 = 1024;
 
-pub fn measure(ground: &BenchEnvironment, report: &mut HouseholdReport) -> Result<()> {
+pub fn measure(environment: &BenchEnvironment, report: &mut HouseholdReport) -> Result<()> {
     let sizes: Vec<_> = RowSize::BOTH.into_iter().filter(|size| report.wants(LOG_LINE, *size)).collect();
     if sizes.is_empty() {
         return Ok(());
     }
 
-    let home = form_with_disks("bench-log", &ground.thermidor)?;
+    let home = form_with_disks("bench-log", &environment.thermidor)?;
     declare_apps(&home, &[&PLAIN_APP.entry("uploads", "size: 512m")])?;
     wait_until_whole(&home, PLAIN_APP.name)?;
     wait_for_address_at(&home, PLAIN_APP.name)?;
@@ -52,6 +52,7 @@ pub fn measure(ground: &BenchEnvironment, report: &mut HouseholdReport) -> Resul
         let lines_per_s = size.of(LINES_PER_S);
         let paths = [&volume, &folder].map(|folder| folder.join(format!("log-{lines_per_s}")));
         let mut logs = paths.iter().map(|path| begin_log(path)).collect::<Result<Vec<_>>>()?;
+
         // The kernel would otherwise write back the home's setup within the window.
         [&volume].into_iter().chain(&disks).try_for_each(|disk| flush(disk))?;
         let before = disks.iter().map(|disk| DiskCounters::of(disk)).collect::<Result<Vec<_>>>()?;
@@ -67,7 +68,7 @@ pub fn measure(ground: &BenchEnvironment, report: &mut HouseholdReport) -> Resul
             ensure!(std::fs::read(path)? == expected, "{} lacks lines", path.display());
         }
 
-        ground.log(format!(
+        environment.log(format!(
             "{lines_per_s} lines/s, KiB each on the replicas and in the folder: {kib_per_line:.2?}"
         ));
         let (ours, theirs) = kib_per_line.split_at(replicas.len());

@@ -102,7 +102,7 @@ impl HouseholdReport {
         Self(wanted.iter().map(|name| ((*name).to_owned(), RowSamples::default())).collect())
     }
 
-    /// Whether a wanted figure of this size begins like that.
+    /// Whether the name of a wanted figure of this size begins with `prefix`.
     fn wants(&self, prefix: &str, size: RowSize) -> bool {
         let suffix = size.figure("");
         self.0.keys().any(|name| name.starts_with(prefix) && name.ends_with(&suffix))
@@ -140,9 +140,12 @@ impl HouseholdReport {
         let (row, _) = name.rsplit_once('_').context("a figure's name ends with its size")?;
         let small = self.0.get(&RowSize::Small.figure(row)).filter(|samples| !samples.ours.is_empty());
         // Ten times the data may cost twice as much, since it has more metadata.
-        let growth = small
-            .filter(|_| name == RowSize::Large.figure(row))
-            .map(|small| Bound::AtMost((200.0 * quantile(&small.ours, 0.5)).round() / 100.0));
+        let growth = match small {
+            Some(small) if name == RowSize::Large.figure(row) => {
+                Some(Bound::AtMost((200.0 * quantile(&small.ours, 0.5)).round() / 100.0))
+            }
+            _ => None,
+        };
 
         Ok(match row {
             writes::PHOTO_FLUSHES => ("each", Some(Bound::AtMost(3.0))),
@@ -162,10 +165,10 @@ impl HouseholdReport {
     }
 }
 
-fn measure(ground: &BenchEnvironment) -> Result<Vec<Figure>> {
+fn measure(environment: &BenchEnvironment) -> Result<Vec<Figure>> {
     let wanted = GROUP.wanted_figures()?;
-    let mut report: HouseholdReport = machine::measure(ground, GROUP.name, &wanted, false)?;
-    log_lines::measure(ground, &mut report).context("log lines")?;
+    let mut report: HouseholdReport = machine::measure(environment, GROUP.name, &wanted, false)?;
+    log_lines::measure(environment, &mut report).context("log lines")?;
     wanted.into_iter().map(|name| report.figure(name)).collect()
 }
 

@@ -76,7 +76,7 @@ impl PhotoLibrary {
         self.mounts().iter().try_for_each(|mount| write_back(mount))
     }
 
-    /// An error unless the file system at that mount point has the same photos as the plain folder.
+    /// Fails unless the file system at that mount point has the same photos as the plain folder.
     pub fn check_photos(&self, mount: &Path) -> Result<()> {
         let expected = self.folder_disk.mount().join(PHOTOS);
         tool("diff", &["-rq", &expected.to_string_lossy(), &mount.join(PHOTOS).to_string_lossy()]).map(drop)

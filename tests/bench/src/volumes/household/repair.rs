@@ -72,7 +72,7 @@ fn repair_volume(library: &PhotoLibrary) -> Result<RepairCost> {
     let disk = &library.replica_disks[active as usize - 1];
     write_back(&disk.mount())?;
     let used_before = DiskSpace::of(&disk.mount())?.used;
-    home.ask(active, async |control| control.full_check(FullCheck { accept_loss: false }).await)?;
+    home.call(active, async |control| control.full_check(FullCheck { accept_loss: false }).await)?;
 
     let in_image = |image: &PathBuf| format!("{}?offset={DATA_OFFSET}", image.display());
     let devices: Vec<_> = home.images().iter().map(in_image).collect();
@@ -88,7 +88,7 @@ fn repair_volume(library: &PhotoLibrary) -> Result<RepairCost> {
     let health = home.status()?.health;
     ensure!(health.checked == Some(Checked::Repaired) && health.given_up.is_empty(), "no repair: {health:?}");
     let snapshot = health.snapshots.last().context("the repair can't be undone")?;
-    home.ask(active, async |control| control.remove_snapshot(snapshot.clone()).await)?;
+    home.call(active, async |control| control.remove_snapshot(snapshot.clone()).await)?;
     Ok(RepairCost { pause_s, room_mib: room_bytes as f64 / MIB as f64 })
 }
 

@@ -37,7 +37,7 @@ struct WritePattern {
 #[derive(Debug, Clone, Copy, Default)]
 struct WriteCost {
     seconds: f64,
-    /// Those of the replica's disk that has most.
+    /// The flushes of the replica's disk that has most.
     flushes: f64,
 }
 
@@ -61,12 +61,13 @@ pub fn measure(orders: &Orders, large_mib: u64, report: &mut HouseholdReport) ->
             if report.wants(PHOTO_FLUSHES, size) {
                 let photos = WritePattern { files: mib / PHOTO_MIB, writes_per_file: PHOTO_MIB, ..stream };
                 let [folder, ours, theirs] =
-                    photos.costs(&sides, round)?.map(|it| it.flushes / photos.files as f64);
+                    photos.costs(&sides, round)?.map(|cost| cost.flushes / photos.files as f64);
                 report.add(&size.figure(PHOTO_FLUSHES), ours, Some((&gluster, theirs)), Some(folder));
             }
             if report.wants(STREAM, size) {
                 let megabytes = (mib * MIB) as f64 / 1e6;
-                let [folder, ours, theirs] = stream.costs(&sides, round)?.map(|it| megabytes / it.seconds);
+                let [folder, ours, theirs] =
+                    stream.costs(&sides, round)?.map(|cost| megabytes / cost.seconds);
                 report.add(&size.figure(STREAM), ours, Some((&gluster, theirs)), Some(folder));
             }
             if report.wants(APPEND, size) {
@@ -78,7 +79,7 @@ pub fn measure(orders: &Orders, large_mib: u64, report: &mut HouseholdReport) ->
                     syncs_each_write: true,
                 };
                 let [folder, ours, theirs] =
-                    appends.costs(&sides, round)?.map(|it| count as f64 / it.seconds);
+                    appends.costs(&sides, round)?.map(|cost| count as f64 / cost.seconds);
                 report.add(&size.figure(APPEND), ours, Some((&gluster, theirs)), Some(folder));
                 report.add(&size.figure(APPEND_FOLDER), ours, Some((FOLDER, folder)), None);
             }
@@ -89,7 +90,7 @@ pub fn measure(orders: &Orders, large_mib: u64, report: &mut HouseholdReport) ->
 }
 
 impl WritePattern {
-    /// One turn of each side, in the order of [`SIDES`].
+    /// Gives each side one turn. Returns the costs in the order of [`SIDES`].
     fn costs(self, sides: &Sides, round: usize) -> Result<[WriteCost; 3]> {
         let mut line =
             format!("round {round}, {} x {} x {} bytes:", self.files, self.writes_per_file, self.write_bytes);
@@ -145,13 +146,13 @@ impl WritePattern {
     }
 
     fn check(self, dir: &Path, block: &[u8]) -> Result<()> {
-        let mut found = vec![0; block.len()];
+        let mut read_back = vec![0; block.len()];
         for number in 0..self.files {
             let mut file = File::open(dir.join(number.to_string()))?;
             rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?;
             for _ in 0..self.writes_per_file {
-                file.read_exact(&mut found)?;
-                ensure!(found == block, "file {number} is not as it was written");
+                file.read_exact(&mut read_back)?;
+                ensure!(read_back == block, "file {number} is not as it was written");
             }
         }
         Ok(())
