@@ -41,9 +41,13 @@ pub fn file(path: &str) -> String {
 pub fn literals(path: &str) -> Vec<String> {
     let source = file(path).replace("'\"'", "");
     let mut rest = source.as_str();
-let mut found = Vec::new();
+    let mut found = Vec::new();
     while let Some((before, inner)) = rest.split_once('"') {
-        let read = if before.ends_with("r#") { inner.split_once("\"#").map(|(text, after)| (text.to_owned(), after)) } else { unescaped(inner) };
+        let read = if before.ends_with("r#") {
+            inner.split_once("\"#").map(|(text, after)| (text.to_owned(), after))
+        } else {
+            unescaped(inner)
+        };
         let Some((text, after)) = read else { break };
         found.push(text);
         rest = after;
@@ -54,7 +58,7 @@ let mut found = Vec::new();
 /// A string up to its closing quote, and what follows that.
 fn unescaped(inner: &str) -> Option<(String, &str)> {
     let mut text = String::new();
-let mut chars = inner.chars();
+    let mut chars = inner.chars();
     loop {
         match chars.next()? {
             '"' => return Some((text, chars.as_str())),

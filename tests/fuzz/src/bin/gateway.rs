@@ -11,7 +11,6 @@ mod proxy_header;
 mod transport;
 
 use frames::{Arrival, FromGateway, FromHome, Standing};
-use thermidor_backup::vault;
 use thermidor_fuzz::{RUNTIME, seed};
 use thermidor_model::gateway::Passage;
 use transport::framed;
@@ -46,7 +45,7 @@ fn seeds() {
         seed(&[frame.unwrap()]);
     }
     let home = thermidor_model::name::HomeName::new("bob").unwrap();
-let mut greeting = Vec::new();
+    let mut greeting = Vec::new();
     let welcome = transport::Welcome { vault: home.clone(), home, generation: 1, read_only: false };
     RUNTIME.block_on(transport::welcome(&mut greeting, welcome)).unwrap();
     seed(&[greeting]);

@@ -1,18 +1,12 @@
 //! An export of mail. The parts of an input are an mbox, Thunderbird's index of it, a name in a Maildir, and its keywords.
 
 #![no_main]
-#![allow(dead_code, unused_imports, reason = "only the readers of the product's modules are called")]
 
-#[path = "../../../../services/imap/src/lib.rs"]
-mod imap;
-#[path = "../../../../services/mail_import/src/lib.rs"]
-mod mail_import;
-
-use mail_import::files::{count_messages, survey};
 use std::ffi::OsString;
 use std::fs;
 use std::os::unix::ffi::OsStringExt;
 use thermidor_fuzz::{file, literals, parts, seed};
+use thermidor_mail_import::files::{count_messages, survey};
 
 libfuzzer_sys::fuzz_target!(init: seeds(), |input: &[u8]| {
     let (export, parts) = (tempfile::tempdir().unwrap(), parts(input));

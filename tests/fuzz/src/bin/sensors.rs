@@ -56,7 +56,7 @@ fn seeds() {
             // The tests of prices abbreviate their times.
             for (name, minute) in [("A", 0), ("B", 15), ("C", 30)] {
                 let time = format!("2027-01-01T12:{minute:02}:00");
-let seconds = NOW_S + 60 * minute;
+                let seconds = NOW_S + 60 * minute;
                 text = text
                     .replace(&format!("${name}"), &format!("\"{time}Z\""))
                     .replace(&format!("${}", name.to_lowercase()), &format!("\"{time}\""))

@@ -18,6 +18,7 @@ use vault::BlobName;
 mod vault {
     mod blob;
     mod request_path;
+    pub mod spread_format;
     pub use blob::BlobName;
 }
 
@@ -39,7 +40,7 @@ fn join(input: &[u8]) {
     };
     let blocks = Vec::from_iter(parts(input).into_iter().filter_map(block));
     if let Some(pack) = Pack::join(BlobName::of(PACK), cut, &blocks) {
-        assert_eq!(pack.pieces(0..cut.length).concat(), PACK);
+        assert_eq!(pack.chunks(0..cut.length).concat(), PACK);
     }
 }
 

@@ -19,7 +19,7 @@ fn home(name: &str) -> HomeName {
 
 fn serve(input: &[u8]) {
     let folder = tempfile::tempdir().unwrap();
-let signer = Signer::from_seed(&[1; 32]).unwrap();
+    let signer = Signer::from_seed(&[1; 32]).unwrap();
     let vault = Vault::open(folder.path(), VaultSettings::new(home("alice"))).unwrap();
     let terms = Terms {
         key: Some(signer.public()),
@@ -64,7 +64,7 @@ fn statement(endpoint: &str, number: u64, says: StatementBody) -> String {
 
 fn seeds() {
     let kind = BlobKind::Data;
-let name = BlobName::of(b"pack");
+    let name = BlobName::of(b"pack");
     let ask = |line: &str, header: &str| format!("{line} HTTP/1.1\r\n{header}\r\n\r\n");
     let get = |path: &str| ask(&format!("GET /bob/{path}"), "Accept: application/vnd.x.restic.rest.v2");
     let upload = format!("/bob/data/{name} pack");
