@@ -20,7 +20,7 @@ use thermidor_lab::images::Image;
 use thermidor_lab::{CLIENT, Options, Radiator, home_images, switch};
 use thermidor_services::recipe::mail::mail_image;
 use thermidor_testing::mosquitto::Mosquitto;
-use thermidor_tests::homes::agreement::{GreetedClient, Sight};
+use thermidor_tests::homes::agreement::{GreetedClient, Observation};
 use thermidor_tests::homes::mail_clients::{MAIL_SERVICE, MAIL_VOLUME, MailClients, set_password};
 use thermidor_tests::homes::new_image::upgrade_without_mirror;
 use thermidor_tests::homes::packaged::{PackagedHome, SwitchStep, WITNESS};
@@ -118,7 +118,7 @@ fn the_released_package_upgrades_itself_with_one_command() -> Result<()> {
 
         let address = (home.home.lab.floating(), 25).into();
         let client = GreetedClient { home: &home.home, service: "mail", address, first_words: "" };
-        client.agrees("an upgraded home", Sight::is_healthy).map(drop)
+        client.agrees("an upgraded home", Observation::is_healthy).map(drop)
     })?;
 
     println!("{clients:?}");
@@ -397,7 +397,7 @@ fn arrives_with_its_data(test: &str, replace: fn(&[Radiator], &Path) -> Result<(
     println!("{:?}", clients.stop(&home.home.lab)?);
 
     if !WITH_STEPS_BY_HAND.contains(&release()?.as_str()) {
-        home.agrees("an upgrade that leaves nothing to a person", Sight::is_healthy)?;
+        home.agrees("an upgrade that leaves nothing to a person", Observation::is_healthy)?;
     }
     home.check_replicas()
 }

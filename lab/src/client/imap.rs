@@ -22,7 +22,7 @@ pub enum ImapError {
 }
 
 /// All lines of a response, including the final `OK`.
-pub type Answer = Vec<String>;
+pub type Response = Vec<String>;
 
 /// A message, as IMAP shows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,7 +74,7 @@ impl<S: Read + Write> ImapSession<S> {
     }
 
     /// Sends a command and waits for its response.
-    pub fn ask(&mut self, command: &str) -> Result<Answer, ImapError> {
+    pub fn ask(&mut self, command: &str) -> Result<Response, ImapError> {
         self.tag += 1;
         let tag = format!("t{} ", self.tag);
         self.lines.send_line(&format!("{tag}{command}"))?;

@@ -8,7 +8,7 @@ use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 use thermidor_lab::home::Home;
-use thermidor_tests::homes::apps::{APP_PATIENCE_S, declare_apps, eventually, move_app, wait_until_whole};
+use thermidor_tests::homes::apps::{APP_TIMEOUT_S, declare_apps, eventually, move_app, wait_until_whole};
 use thermidor_tests::homes::three_radiators::RADIATORS;
 use thermidor_tests::homes::uploads::{PLAIN_APP, UNHELD_APP, UploadApp, disk_flushes, form_with_disks};
 
@@ -235,7 +235,7 @@ impl Side<'_> {
 
 /// Sends a request on a new connection. Returns how many bytes follow the status 200.
 fn exchange(to: SocketAddr, head: &[u8], body: &[u8]) -> Result<u64> {
-    let timeout = Duration::from_secs(APP_PATIENCE_S);
+    let timeout = Duration::from_secs(APP_TIMEOUT_S);
     let mut stream = TcpStream::connect_timeout(&to, timeout)?;
     stream.set_nodelay(true)?;
     stream.set_read_timeout(Some(timeout))?;

@@ -17,13 +17,13 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What a client finds and what the home says, at about the same time.
 #[derive(Debug)]
-pub struct Sight {
+pub struct Observation {
     pub is_served: bool,
     pub condition: Condition,
     pub verdict: Verdict,
 }
 
-impl Sight {
+impl Observation {
     /// Whether the home's view matches the client's. A service whose state is unknown may respond or not.
     fn is_consistent(&self) -> bool {
         match self.condition {
@@ -39,7 +39,7 @@ impl Sight {
 }
 
 impl RecordHome {
-    pub fn agrees(&self, what: &str, wanted: impl Fn(&Sight) -> bool) -> Result<Sight> {
+    pub fn agrees(&self, what: &str, wanted: impl Fn(&Observation) -> bool) -> Result<Observation> {
         let address = self.service_address().parse()?;
         GreetedClient { home: &self.home, service: SERVICE, address, first_words: "" }.agrees(what, wanted)
     }
@@ -55,7 +55,7 @@ pub struct GreetedClient<'a> {
 
 impl GreetedClient<'_> {
     /// Waits until the verdict agrees with a client, and is as wanted.
-    pub fn agrees(&self, what: &str, wanted: impl Fn(&Sight) -> bool) -> Result<Sight> {
+    pub fn agrees(&self, what: &str, wanted: impl Fn(&Observation) -> bool) -> Result<Observation> {
         let began = Instant::now();
         let mut last = String::new();
         let poll = || {
@@ -79,7 +79,7 @@ impl GreetedClient<'_> {
         Ok(sight)
     }
 
-    pub fn sight(&self) -> Result<Sight> {
+    pub fn sight(&self) -> Result<Observation> {
         let address = self.address;
         let first_words = self.first_words;
         let greeted = || {
@@ -93,7 +93,7 @@ impl GreetedClient<'_> {
         let paths = self.home.lab.radiator(self.home.current_radiator())?.paths()?;
         let home: HomeStatus = client::call(&paths, request::Status)?;
         let line = home.services.iter().find(|line| line.name == self.service).context("the service")?;
-        Ok(Sight {
+        Ok(Observation {
             is_served,
             condition: Condition::of(&home, line),
             verdict: Verdict::in_status(&home, thermidor_host::clock::unix_ms()),

@@ -17,7 +17,7 @@ pub const GUESTBOOK: &str = "guestbook";
 pub const GUESTBOOK_PORT: u16 = 8080;
 
 /// How long any step may take.
-pub const APP_PATIENCE_S: u64 = 120;
+pub const APP_TIMEOUT_S: u64 = 120;
 /// This timeout is short, because a radiator without power does not refuse a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(250);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -67,7 +67,7 @@ pub fn write_project_file(home: &Home, path: &str, text: &str) -> Result<()> {
 
 /// Applies a home.yaml with all members and these entries of `apps:`.
 pub fn declare_apps(home: &Home, apps: &[&str]) -> Result<()> {
-    let members = home.wait(APP_PATIENCE_S, "the status", |status| status.quorum)?.radiators;
+    let members = home.wait(APP_TIMEOUT_S, "the status", |status| status.quorum)?.radiators;
     let radiators: Vec<_> =
         members.iter().map(|member| format!("{}: {{ heats: room, power: 250 }}", member.name)).collect();
     let address = home.lab.floating();
@@ -81,8 +81,8 @@ pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Result<T>) -> Resu
     let began = Instant::now();
     loop {
         let outcome = attempt();
-        if outcome.is_ok() || began.elapsed().as_secs() >= APP_PATIENCE_S {
-            return outcome.with_context(|| format!("after {APP_PATIENCE_S} s still waiting for {what}"));
+        if outcome.is_ok() || began.elapsed().as_secs() >= APP_TIMEOUT_S {
+            return outcome.with_context(|| format!("after {APP_TIMEOUT_S} s still waiting for {what}"));
         }
         std::thread::sleep(Duration::from_millis(100));
     }
@@ -90,7 +90,7 @@ pub fn eventually<T>(what: &str, mut attempt: impl FnMut() -> Result<T>) -> Resu
 
 /// Waits until an app runs; returns where.
 pub fn radiator_of<'h>(home: &'h Home, app: &str) -> Result<&'h Radiator> {
-    let status = home.wait(APP_PATIENCE_S, &format!("{app} to run"), |s| s.runs_on(app).is_some())?;
+    let status = home.wait(APP_TIMEOUT_S, &format!("{app} to run"), |s| s.runs_on(app).is_some())?;
     Ok(home.lab.radiator(status.runs_on(app).context("it runs")?)?)
 }
 
@@ -102,14 +102,14 @@ pub fn wait_until_whole(home: &Home, app: &str) -> Result<()> {
             && status.radiators.iter().all(|member| member.state == RadiatorState::On)
             && replicas.filter(|replica| replica.in_sync).count() == status.radiators.len()
     };
-    home.wait(APP_PATIENCE_S, &format!("{app} to run, in sync everywhere"), is_whole).map(drop)
+    home.wait(APP_TIMEOUT_S, &format!("{app} to run, in sync everywhere"), is_whole).map(drop)
 }
 
 /// The floating address follows the first app by name a few seconds after its start, and that ends all connections. So a test
 /// waits for this before a long request.
 pub fn wait_for_address_at(home: &Home, first_app: &str) -> Result<()> {
     let is_there = |s: &Status| s.address_holder().is_some_and(|at| s.runs_on(first_app) == Some(at));
-    home.wait(APP_PATIENCE_S, "the address to follow its app", is_there).map(drop)
+    home.wait(APP_TIMEOUT_S, "the address to follow its app", is_there).map(drop)
 }
 
 /// Moves an app unless it is there already, and waits until it runs there. On a busy machine a stall can end the new lease
@@ -118,14 +118,14 @@ pub fn move_app(home: &Home, app: &str, to: &str) -> Result<()> {
     let epoch = |status: &Status| status.service(app).map_or(0, |service| service.epoch);
     for _ in 0..2 {
         wait_until_whole(home, app)?;
-        let before = home.wait(APP_PATIENCE_S, &format!("{app} to run"), |s| s.runs_on(app).is_some())?;
+        let before = home.wait(APP_TIMEOUT_S, &format!("{app} to run"), |s| s.runs_on(app).is_some())?;
         if before.runs_on(app) == Some(to) {
             return Ok(());
         }
 
         home.run_here(&["move", app, to])?;
         let is_over = |s: &Status| s.runs_on(app).is_some_and(|on| on == to || epoch(s) > epoch(&before) + 1);
-        if home.wait(APP_PATIENCE_S, &format!("{app} to run on {to}"), is_over)?.runs_on(app) == Some(to) {
+        if home.wait(APP_TIMEOUT_S, &format!("{app} to run on {to}"), is_over)?.runs_on(app) == Some(to) {
             return Ok(());
         }
         home.run_here(&["events"])?;
@@ -153,7 +153,7 @@ pub fn docker_compose(machine: &Radiator, folder: &Path, args: &[&str]) -> Resul
 /// Returns the body of the response to a GET, or to a POST of `posted`. Any status but 200 is an error.
 pub fn request_page(to: SocketAddr, path: &str, posted: Option<&str>) -> Result<String> {
     // A POST can't be repeated, so it gets more time: the floating address may be moving.
-    let post_timeout = Duration::from_secs(APP_PATIENCE_S);
+    let post_timeout = Duration::from_secs(APP_TIMEOUT_S);
     let (method, connect_timeout, read_timeout) = if posted.is_some() {
         ("POST", post_timeout, post_timeout)
     } else {

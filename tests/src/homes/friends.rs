@@ -22,7 +22,7 @@ pub const NOTES: &str = "notes";
 pub const DEFAULT_TERMS: &str = "lend: 64m";
 
 /// How long automatic actions may take. A friend that was away is contacted again after `RETRY_DELAY`.
-pub const PATIENCE: Duration = Duration::from_secs(300);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long maison waits before it repeats a backup after a temporary failure.
 const RETRY_DELAY: &str = "5s";
 /// The backup interval in tests that start backups by command.
@@ -137,7 +137,7 @@ impl FriendHomes {
 
     /// Waits until the friend's vault accepts maison.
     pub fn wait_until_accepted(&self, friend: &str) -> Result<()> {
-        self.home.wait_for_friend(PATIENCE.as_secs(), MAISON[0], friend)
+        self.home.wait_for_friend(WAIT_TIMEOUT.as_secs(), MAISON[0], friend)
     }
 
     /// The friend's radiators; its vault is active on the first.
@@ -199,7 +199,7 @@ impl FriendHomes {
     /// Calls `check` until it returns a value; errors are treated as "not yet".
     pub fn wait_for<T>(&self, what: &str, mut check: impl FnMut() -> Result<Option<T>>) -> Result<T> {
         let mut last = None;
-        let found = until(PATIENCE, what, || match check() {
+        let found = until(WAIT_TIMEOUT, what, || match check() {
             Ok(Some(value)) => Ok(Some(value)),
             not_yet => {
                 last = not_yet.err();

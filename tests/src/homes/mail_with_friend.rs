@@ -12,7 +12,7 @@ use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
 use thermidor_lab::{Lab, home_images};
 
-pub const PATIENCE: Duration = Duration::from_secs(300);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub fn yaml(radiators: &[&str]) -> String {
     let radiators: String =
@@ -55,8 +55,8 @@ pub fn form(test: &str, radiators: &[&str]) -> Result<Home> {
 }
 
 /// Runs a command that must succeed, and returns its standard error.
-pub fn said_by(home: &Home, args: &[&str]) -> Result<String> {
-    let output = home.lab.radiator(home.current_radiator())?.thermidor(args, PATIENCE.as_secs())?;
+pub fn output_of(home: &Home, args: &[&str]) -> Result<String> {
+    let output = home.lab.radiator(home.current_radiator())?.thermidor(args, WAIT_TIMEOUT.as_secs())?;
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     println!("  thermidor {}\n{stderr}", args.join(" "));
     ensure!(output.status.success(), "{stderr}");
@@ -70,7 +70,7 @@ pub fn server(home: &Home) -> Result<SocketAddr> {
 /// Returns the responses to these commands, once the account can log in.
 pub fn imap(home: &Home, commands: &[&str]) -> Result<String> {
     let server = server(home)?;
-    let mut session = until(PATIENCE, "a login", || {
+    let mut session = until(WAIT_TIMEOUT, "a login", || {
         std::thread::sleep(Duration::from_millis(300));
         Ok(home.lab.as_client(|| Imap::open(server, USER, PASSWORD))?.ok())
     })?;

@@ -20,13 +20,13 @@ pub struct PageClient<'h> {
 }
 
 #[derive(Debug)]
-pub struct PageAnswer {
+pub struct PageResponse {
     pub status: u16,
     pub head: String,
     pub body: String,
 }
 
-impl PageAnswer {
+impl PageResponse {
     pub fn json(&self) -> Result<Value> {
         serde_json::from_str(&self.body).with_context(|| format!("{self:?}"))
     }
@@ -96,7 +96,7 @@ impl<'h> PageClient<'h> {
     }
 
     /// Sends a request, and repeats it while the page limits the rate. Of a stream, only the beginning is read.
-    pub fn send(&self, method: &str, path: &str, more: &[&str]) -> Result<PageAnswer> {
+    pub fn send(&self, method: &str, path: &str, more: &[&str]) -> Result<PageResponse> {
         loop {
             let mut curl = self.curl(path);
             let limit_s = if path.contains("stream") { "2" } else { "60" };
@@ -107,7 +107,7 @@ impl<'h> PageClient<'h> {
             let failed = || format!("{method} {path}: {}", String::from_utf8_lossy(&output.stderr));
             let (head, body) = text.split_once("\r\n\r\n").with_context(failed)?;
             let status = head.split(' ').nth(1).context("no status")?.parse()?;
-            let response = PageAnswer { status, head: head.to_owned(), body: body.to_owned() };
+            let response = PageResponse { status, head: head.to_owned(), body: body.to_owned() };
 
             if response.header("retry-after").is_none() {
                 return Ok(response);
@@ -116,12 +116,12 @@ impl<'h> PageClient<'h> {
         }
     }
 
-    pub fn get(&self, path: &str) -> Result<PageAnswer> {
+    pub fn get(&self, path: &str) -> Result<PageResponse> {
         self.send("GET", path, &[])
     }
 
     /// Posts a form as a browser does from the page itself.
-    pub fn form(&self, path: &str, fields: &[(&str, &str)]) -> Result<PageAnswer> {
+    pub fn form(&self, path: &str, fields: &[(&str, &str)]) -> Result<PageResponse> {
         let pairs: Vec<String> = fields.iter().map(|(name, value)| format!("{name}={value}")).collect();
         let origin = format!("Origin: {}", self.origin);
         let fields = pairs.iter().flat_map(|pair| ["--data-urlencode", pair]);

@@ -10,7 +10,7 @@ use thermidor_lab::{Lab, Options, Radiator};
 /// Maison's radiator, alpes' radiator, and an empty machine.
 pub const MACHINES: [&str; 3] = ["salon", "chalet", "neuf"];
 /// How long any single step may take.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 const NOTES_CONTAINER: &str = "thermidor.maison.notes";
 
 pub fn form(test: &str, backup: &str, terms: &str) -> Result<Home> {
@@ -65,7 +65,7 @@ pub fn declare_backups(home: &Home, schedule: &str) -> Result<()> {
 /// Makes both homes friends and waits until each can reach the other.
 pub fn pair_homes(home: &mut Home) -> Result<()> {
     home.befriend("chalet", "salon", "maison")?;
-    home.wait_for_only_friend(PATIENCE.as_secs(), "salon")?;
+    home.wait_for_only_friend(WAIT_TIMEOUT.as_secs(), "salon")?;
     home.switch_to("salon");
     Ok(())
 }
@@ -99,7 +99,7 @@ pub fn json_output(home: &Home, machine: &str, args: &[&str]) -> Result<Value> {
 
 /// Waits for a verified backup of a subject that contains its current data.
 pub fn wait_for_backup(home: &Home, machine: &str, subject: &str) -> Result<()> {
-    until(PATIENCE, &format!("a proved backup of {subject}"), || {
+    until(WAIT_TIMEOUT, &format!("a proved backup of {subject}"), || {
         std::thread::sleep(Duration::from_millis(500));
         let Ok(all) = json_output(home, machine, &["backup", "ls", "-o", "json"]) else { return Ok(None) };
         let lines = all["items"].as_array().cloned().unwrap_or_default();
@@ -115,7 +115,7 @@ pub fn confirm(home: &Home, generation: u64) -> Result<()> {
 
 /// Like [`confirm`], on the radiator of any friend.
 pub fn confirm_on(home: &Home, radiator: &str, generation: u64) -> Result<()> {
-    until(PATIENCE, &format!("{radiator} to have heard of the new generation"), || {
+    until(WAIT_TIMEOUT, &format!("{radiator} to have heard of the new generation"), || {
         std::thread::sleep(Duration::from_millis(500));
         let all = json_output(home, radiator, &["friend", "ls", "-o", "json"]).unwrap_or_default();
         Ok((all["items"][0]["claims"] == generation).then_some(()))
@@ -125,7 +125,7 @@ pub fn confirm_on(home: &Home, radiator: &str, generation: u64) -> Result<()> {
 
 /// Waits until the recovered home may back up. The vault learns of the confirmation within a second or two.
 pub fn wait_until_backups_allowed(home: &Home) -> Result<()> {
-    until(PATIENCE, "a backup in the new generation", || {
+    until(WAIT_TIMEOUT, "a backup in the new generation", || {
         std::thread::sleep(Duration::from_secs(1));
         let output = home.lab.radiator("neuf")?.thermidor(&["backup", "run", "notes"], 60)?;
         Ok(output.status.success().then_some(()))

@@ -1,7 +1,7 @@
 //! A home of three that runs the record service. After all faults, every line that the service acknowledged must be
 //! there.
 
-use super::agreement::Sight;
+use super::agreement::Observation;
 use crate::{options, replicas};
 use anyhow::{Context, Result, ensure};
 use std::time::{Duration, Instant};
@@ -79,7 +79,7 @@ impl RecordHome {
                 s.radiators.iter().all(|m| m.troubles.is_empty())
             })
             .and_then(|_| home.wait_until_healed())
-            .and_then(|_| home.agrees("the healed home", Sight::is_healthy))
+            .and_then(|_| home.agrees("the healed home", Observation::is_healthy))
             .expect("the home heals");
         home.home.lab.ensure_no_panic().expect("no panic");
     }

@@ -8,7 +8,7 @@ use thermidor_lab::home::{Home, Status};
 /// The name of the backup place that breaks the tie.
 pub const PLACE: &str = "nas";
 /// How long arming or disarming may take. Radiators probe the place once a minute.
-pub const ARMING_S: u64 = 180;
+pub const ARMING_TIMEOUT_S: u64 = 180;
 /// This is far longer than a takeover needs.
 const TAKEOVER_TIMEOUT_S: u64 = 60;
 
@@ -47,7 +47,7 @@ pub fn wait_until_armed(home: &Home, service: &str) -> Result<Pair> {
             && MAISON.iter().all(|name| status.in_sync(name))
             && status.runs_on(service).is_some_and(|on| status.address_holder() == Some(on))
     };
-    let status = home.wait(ARMING_S, "the tie-breaker to be armed", is_ready)?;
+    let status = home.wait(ARMING_TIMEOUT_S, "the tie-breaker to be armed", is_ready)?;
 
     let [active, idle] = MAISON;
     if status.runs_on(service) == Some(active) {

@@ -1,7 +1,7 @@
 //! Causes the faults in a home that runs mail, and ends them.
 
 use super::faults::{CutDirection, Fault, FaultKind, Process, RadiatorRole};
-use super::home::{HEAL, MailHome, RADIATORS, SECOND_VOLUME, SERVICE};
+use super::home::{HEAL_TIMEOUT, MailHome, RADIATORS, SECOND_VOLUME, SERVICE};
 use anyhow::{Context, Result, anyhow, ensure};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process};
@@ -157,7 +157,7 @@ impl MailHome {
             FaultKind::TakenPort => {
                 radiator.unit("ingress", |ingress| ingress.down9())?;
                 let bind = || radiator.on_network(|| TcpListener::bind((Ipv4Addr::UNSPECIFIED, 25)).ok());
-                let other_program = until(HEAL, "the port to be free", bind)?;
+                let other_program = until(HEAL_TIMEOUT, "the port to be free", bind)?;
                 radiator.unit("ingress", |ingress| ingress.up())?;
                 wait();
                 drop(other_program);
@@ -302,7 +302,7 @@ impl MailHome {
             }
             Ok((!pids.is_empty()).then_some(pids))
         };
-        Ok(until(HEAL, &format!("a process to run: {process:?}"), poll)?)
+        Ok(until(HEAL_TIMEOUT, &format!("a process to run: {process:?}"), poll)?)
     }
 }
 
@@ -316,7 +316,12 @@ fn run_until_accepted(radiator: &Radiator, args: &[&str]) -> Result<()> {
             return Ok(());
         }
         let stderr = String::from_utf8_lossy(&result.stderr);
-        ensure!(began.elapsed() < HEAL, "`thermidor {}` is still refused: {}", args.join(" "), stderr.trim());
+        ensure!(
+            began.elapsed() < HEAL_TIMEOUT,
+            "`thermidor {}` is still refused: {}",
+            args.join(" "),
+            stderr.trim()
+        );
         std::thread::sleep(RETRY_DELAY);
     }
 }

@@ -18,7 +18,7 @@ pub const RADIATORS: [&str; 3] = ["salon", "bureau", "ballon"];
 pub const SERVICE: &str = "mail";
 pub const SECOND_VOLUME: &str = "second";
 /// How long a home may take until it is whole again by itself, once all faults have ended.
-pub const HEAL: Duration = Duration::from_secs(120);
+pub const HEAL_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long listing all mailboxes may take, including refused sessions.
 const LIST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The size of each radiator's disk.
@@ -132,7 +132,7 @@ impl MailHome {
                 }
             }
 
-            ensure!(began.elapsed() < HEAL, "{what} never came; the last to disagree was {last:?}");
+            ensure!(began.elapsed() < HEAL_TIMEOUT, "{what} never came; the last to disagree was {last:?}");
             std::thread::sleep(Duration::from_millis(200));
         }
     }
@@ -206,7 +206,7 @@ impl MailHome {
                 radiator.run("grep", &["-c", "/volumes/mail/", "/proc/mounts"]).is_ok_and(|n| n.trim() != "0")
             };
             while mounted() {
-                ensure!(began.elapsed() < HEAL, "{} never detached the volume", radiator.name());
+                ensure!(began.elapsed() < HEAL_TIMEOUT, "{} never detached the volume", radiator.name());
                 std::thread::sleep(Duration::from_millis(100));
             }
         }

@@ -10,7 +10,7 @@ use thermidor_lab::Radiator;
 use thermidor_lab::command::output_and_status;
 use thermidor_lab::home::Home;
 use thermidor_tests::homes::apps::{
-    APP_PATIENCE_S, GUESTBOOK, GUESTBOOK_PORT, container_of, declare_apps, docker_compose, eventually,
+    APP_TIMEOUT_S, GUESTBOOK, GUESTBOOK_PORT, container_of, declare_apps, docker_compose, eventually,
     form_patient_with_examples, in_part, in_projects, move_app, radiator_of, request_page, sign,
     wait_for_address_at, wait_for_entries, wait_for_page, wait_until_whole, write_project_file,
 };
@@ -240,7 +240,7 @@ fn the_guard_kills_every_part(home: &Home) -> Result<()> {
     ensure!(active.unit("run", |unit| unit.signal(Signal::STOP))?, "the daemon did not run");
     home.lab.cut_all(active.name())?;
     let runs_elsewhere = |name: &str| name != active.name();
-    home.wait(APP_PATIENCE_S, "a failover", |s| s.runs_on(GUESTBOOK).is_some_and(runs_elsewhere))?;
+    home.wait(APP_TIMEOUT_S, "a failover", |s| s.runs_on(GUESTBOOK).is_some_and(runs_elsewhere))?;
     wait_for_entries(home, GUESTBOOK_PORT, &["first", "second"])?;
 
     // The old parts are frozen until the guard learns of the failover.

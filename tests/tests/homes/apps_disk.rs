@@ -5,7 +5,7 @@ use std::path::Path;
 use thermidor_lab::Radiator;
 use thermidor_lab::home::{Home, Status};
 use thermidor_tests::homes::apps::{
-    APP_PATIENCE_S, container_of, declare_apps, eventually, form_patient_with_examples, in_projects,
+    APP_TIMEOUT_S, container_of, declare_apps, eventually, form_patient_with_examples, in_projects,
     radiator_of, wait_until_whole, write_project_file,
 };
 use thermidor_tests::homes::three_radiators::RADIATORS;
@@ -52,7 +52,7 @@ fn an_app_follows_its_disk_and_starts_on_an_empty_mount_point_only_by_command() 
 
     let refusal = home.expect_refusal_on("salon", &["move", "photos", "ballon"])?;
     assert!(refusal.contains(UNMOUNTED), "{refusal}");
-    home.wait(APP_PATIENCE_S, "the reason to stay", |status| {
+    home.wait(APP_TIMEOUT_S, "the reason to stay", |status| {
         status.service("photos").is_some_and(|photos| photos.reason.contains("does not declare as shared"))
     })?;
 
@@ -64,7 +64,7 @@ fn an_app_follows_its_disk_and_starts_on_an_empty_mount_point_only_by_command() 
     assert_no_files(&[salon, bureau, ballon])?;
 
     mount(ballon, &disk)?;
-    home.wait(APP_PATIENCE_S, "the app to follow its disk", |s| s.runs_on("photos") == Some("ballon"))?;
+    home.wait(APP_TIMEOUT_S, "the app to follow its disk", |s| s.runs_on("photos") == Some("ballon"))?;
     wait_for_files(ballon, 2)?;
     wait_until_whole(&home, "photos")?;
 
@@ -74,7 +74,7 @@ fn an_app_follows_its_disk_and_starts_on_an_empty_mount_point_only_by_command() 
     assert_no_files(&[salon, bureau])?;
 
     home.run_on("salon", &["service", "accept-folders", "photos"])?;
-    home.wait(APP_PATIENCE_S, "the app to start by command", |s| s.runs_on("photos") == Some("salon"))?;
+    home.wait(APP_TIMEOUT_S, "the app to start by command", |s| s.runs_on("photos") == Some("salon"))?;
     wait_for_files(salon, 1)?;
     assert_no_files(&[bureau])?;
 
@@ -125,5 +125,5 @@ fn wait_for_warning(home: &Home, texts: &[&str]) -> Result<()> {
     let has_all = |status: &Status| {
         status.warnings.iter().any(|warning| texts.iter().all(|text| warning.contains(text)))
     };
-    home.wait(APP_PATIENCE_S, &format!("a warning with {texts:?}"), has_all).map(drop)
+    home.wait(APP_TIMEOUT_S, &format!("a warning with {texts:?}"), has_all).map(drop)
 }

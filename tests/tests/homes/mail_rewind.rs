@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
 use thermidor_tests::homes::mail_clients::{PASSWORD, USER};
-use thermidor_tests::homes::mail_with_friend::{PATIENCE, deliver, form, imap, said_by, server};
+use thermidor_tests::homes::mail_with_friend::{WAIT_TIMEOUT, deliver, form, imap, output_of, server};
 use thermidor_tests::homes::recovery::wait_for_backup;
 
 #[test]
@@ -71,7 +71,7 @@ impl Device {
 
     /// Waits for a new UIDVALIDITY. mbsync stops at it, and has all messages once a person has let it start over.
     fn start_over(&self, home: &Home, validity_was: u64, subjects: &str) -> Result<()> {
-        until(PATIENCE, "a higher UIDVALIDITY, and the keyword that has no letter", || {
+        until(WAIT_TIMEOUT, "a higher UIDVALIDITY, and the keyword that has no letter", || {
             let is_new = numbers(home).is_ok_and(|(validity, _)| validity > validity_was);
             let matches = imap(home, &["EXAMINE INBOX", "SEARCH KEYWORD k30"]);
             Ok((is_new && matches.is_ok_and(|matches| matches.contains("* SEARCH "))).then_some(()))
@@ -91,7 +91,7 @@ fn back_up(home: &Home, device: &Device) -> Result<String> {
     device.sync(home, "deleted kept")?;
 
     let words = home.run_here(&["kit", "print", "-o", "words"])?;
-    said_by(home, &["backup", "run"])?;
+    output_of(home, &["backup", "run"])?;
     wait_for_backup(home, "salon", "mail")?;
     wait_for_backup(home, "salon", "home-itself")?;
     Ok(words)
@@ -100,7 +100,7 @@ fn back_up(home: &Home, device: &Device) -> Result<String> {
 /// Python's own reader of Maildirs opens an export.
 fn export(home: &Home, device: &Device) -> Result<()> {
     let folder = home.lab.radiator("salon")?.dir().join("export").display().to_string();
-    let output = said_by(home, &["export", "mail", &folder])?;
+    let output = output_of(home, &["export", "mail", &folder])?;
     ensure!(output.contains("lacks its later writes") && output.contains("ACCOUNT/Maildir"), "{output}");
 
     let read = r#"import mailbox, sys; print(*sorted(m["Subject"] for m in mailbox.Maildir(sys.argv[1])))"#;
@@ -118,7 +118,7 @@ fn restore(home: &Home, device: &Device) -> Result<()> {
     device.sync(home, "kept old")?;
     let before = numbers(home)?;
 
-    let output = said_by(home, &["restore", "mail", "--yes"])?;
+    let output = output_of(home, &["restore", "mail", "--yes"])?;
     ensure!(output.contains("will drop the mail") && output.contains("`--path mail/boxes`"), "{output}");
     deliver(home, "new", "")?;
     device.delete(home, "old")?;
@@ -127,12 +127,12 @@ fn restore(home: &Home, device: &Device) -> Result<()> {
     imap(home, &["SELECT INBOX"])?;
     device.sync(home, "deleted kept new")?;
 
-    let output = said_by(home, &["restore", "mail", "--yes", "--undo"])?;
+    let output = output_of(home, &["restore", "mail", "--yes", "--undo"])?;
     ensure!(output.contains("will drop the mail"), "{output}");
     device.sync(home, "kept old")?;
-    said_by(home, &["restore", "mail", "--yes", "--keep"])?;
+    output_of(home, &["restore", "mail", "--yes", "--keep"])?;
 
-    let output = said_by(home, &["restore", "mail", "--path", "mail/boxes"])?;
+    let output = output_of(home, &["restore", "mail", "--path", "mail/boxes"])?;
     ensure!(!output.contains("will drop"), "{output}");
     device.sync(home, "deleted kept old")?;
 
@@ -149,7 +149,7 @@ fn rescue(home: &Home, device: &Device) -> Result<()> {
     home.join("neuf", &[])?;
     salon.unit("run", |unit| unit.down())??;
 
-    let output = said_by(home, &["rescue", "--others-are-unplugged"])?;
+    let output = output_of(home, &["rescue", "--others-are-unplugged"])?;
     ensure!(output.contains("will download all mail again"), "{output}");
     salon.unit("run", |unit| unit.up())?;
     device.start_over(home, validity, "deleted kept old")?;
@@ -178,7 +178,7 @@ fn recover(home: &mut Home, device: &Device, words: &str) -> Result<()> {
     let friend = home.lab.radiator("chalet")?.address().to_string();
     let listen = home.listener("neuf")?;
     let place = ["--friend", &friend, "--radiator", "salon", "--listen", &listen];
-    let output = said_by(
+    let output = output_of(
         home,
         &[&["recover", "--yes", "--kit", &paper, "--others-are-unplugged"], &place[..]].concat(),
     )?;

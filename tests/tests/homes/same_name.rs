@@ -6,7 +6,7 @@ use std::time::Duration;
 use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
 use thermidor_tests::homes::recovery::{
-    PATIENCE, create_homes_with_lender, declare_backups, in_notes, wait_for_backup,
+    WAIT_TIMEOUT, create_homes_with_lender, declare_backups, in_notes, wait_for_backup,
 };
 
 #[test]
@@ -26,7 +26,7 @@ fn two_homes_of_one_name_pair_back_up_and_recover() {
 
 /// Repeats a command until it succeeds and prints this text.
 fn repeat_until(home: &Home, machine: &str, args: &[&str], text: &str) -> Result<()> {
-    until(PATIENCE, &format!("`thermidor {}` to succeed with `{text}`", args.join(" ")), || {
+    until(WAIT_TIMEOUT, &format!("`thermidor {}` to succeed with `{text}`", args.join(" ")), || {
         std::thread::sleep(Duration::from_millis(500));
         Ok(home.run_on(machine, args).is_ok_and(|output| output.contains(text)).then_some(()))
     })?;

@@ -9,7 +9,7 @@ use thermidor_lab::command::output;
 use thermidor_lab::home::{Home, Status};
 use thermidor_lab::{Lab, Options};
 use thermidor_tests::homes::apps::{
-    APP_PATIENCE_S, container_of, eventually, in_part, in_projects, radiator_of, write_project_file,
+    APP_TIMEOUT_S, container_of, eventually, in_part, in_projects, radiator_of, write_project_file,
 };
 use thermidor_tests::homes::friends::files;
 
@@ -58,7 +58,7 @@ fn variables_stay_sealed_and_source_files_outlive_their_radiator() -> Result<()>
     home.lab.add_witness(WITNESS)?;
     home.join(WITNESS, &["--witness"])?;
     home.start_units(WITNESS, false)?;
-    home.wait(APP_PATIENCE_S, "three voters", |status| status.voters() == 3)?;
+    home.wait(APP_TIMEOUT_S, "three voters", |status| status.voters() == 3)?;
 
     for (path, text) in [("wiki/compose.yaml", WIKI), ("wiki/.env", ENV), ("wiki/site.conf", "listen 80;\n")]
     {
@@ -99,7 +99,7 @@ fn the_engines_words_are_masked(home: &Home) -> Result<()> {
 
     let commands = [&["status"][..], &["status", "-o", "json"], &["explain", "broken"], &["events"]];
     let shown = |command: &[&str]| -> Result<String> {
-        let printed = home.lab.radiator("salon")?.thermidor(command, APP_PATIENCE_S)?;
+        let printed = home.lab.radiator("salon")?.thermidor(command, APP_TIMEOUT_S)?;
         let text = String::from_utf8([printed.stdout, printed.stderr].concat())?;
         assert!(!text.contains(PASSWORD), "{command:?}: {text}");
         Ok(text)
@@ -149,7 +149,7 @@ fn the_files_outlive_a_theft(home: &mut Home) -> Result<()> {
         let replicas = status.volumes.iter().filter(|v| v.name == "wiki").flat_map(|v| &v.replicas);
         replicas.filter(|replica| replica.in_sync).count() == 2 && status.service("broken").is_none()
     };
-    home.wait(APP_PATIENCE_S, "wiki alone, on both radiators", is_on_both)?;
+    home.wait(APP_TIMEOUT_S, "wiki alone, on both radiators", is_on_both)?;
     home.run_here(&["volume", "rm", "broken", "--yes"])?;
 
     fs::remove_dir_all(in_projects(home, "")?)?;
@@ -159,14 +159,14 @@ fn the_files_outlive_a_theft(home: &mut Home) -> Result<()> {
         status.runs_on("wiki") == Some("bureau")
             && status.member("salon").is_some_and(|it| it.state != RadiatorState::On)
     };
-    home.wait(APP_PATIENCE_S, "wiki on bureau", has_taken_over)?;
+    home.wait(APP_TIMEOUT_S, "wiki on bureau", has_taken_over)?;
     the_app_has_its_passwords(home)?;
 
     let started = ["inspect", "--format", "{{.State.StartedAt}}", &container_of("wiki", "web")];
     let bureau = radiator_of(home, "wiki")?;
     let started_at = bureau.run("docker", &started)?;
 
-    let done = bureau.thermidor(&["leave", "salon", "--stolen"], APP_PATIENCE_S)?;
+    let done = bureau.thermidor(&["leave", "salon", "--stolen"], APP_TIMEOUT_S)?;
     let printed = String::from_utf8_lossy(&done.stderr);
     ensure!(done.status.success() && printed.contains("has the variables of wiki."), "{printed}");
 

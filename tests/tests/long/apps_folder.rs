@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use std::fs;
 use thermidor_lab::home::Home;
 use thermidor_tests::homes::apps::{
-    APP_PATIENCE_S, declare_apps, eventually, form_with_examples, in_part, in_projects, move_app,
+    APP_TIMEOUT_S, declare_apps, eventually, form_with_examples, in_part, in_projects, move_app,
     write_project_file,
 };
 use thermidor_tests::homes::friends::{FriendHomes, MAISON};
@@ -40,7 +40,7 @@ fn home_file(home: &Home) -> String {
 /// Runs `apply`, which must succeed, and returns all its output.
 fn apply(home: &Home, flags: &[&str]) -> Result<String> {
     let output = home.lab.radiators()[0]
-        .thermidor(&[&["apply", &home_file(home), "--yes"], flags].concat(), APP_PATIENCE_S)?;
+        .thermidor(&[&["apply", &home_file(home), "--yes"], flags].concat(), APP_TIMEOUT_S)?;
     let text = String::from_utf8([output.stdout, output.stderr].concat())?;
     println!("{text}");
     ensure!(output.status.success(), "{text}");
@@ -105,7 +105,7 @@ fn edits_arrive(home: &Home) -> Result<()> {
 fn a_stopped_app_gives_and_takes_files(home: &Home) -> Result<()> {
     let starts = in_web(home, "cat /config/starts")?;
     let is_at_rest = || {
-        home.wait(APP_PATIENCE_S, "the stop", |s| s.service("papers").is_some_and(|it| it.active.is_none()))
+        home.wait(APP_TIMEOUT_S, "the stop", |s| s.service("papers").is_some_and(|it| it.active.is_none()))
     };
 
     home.run_here(&["stop", "papers"])?;
@@ -175,7 +175,7 @@ fn a_restore_takes_the_containers_path(homes: &FriendHomes) -> Result<()> {
         ("papers", "nothing in that backup was missing"),
     ] {
         let output =
-            homes.home.lab.radiators()[0].thermidor(&["restore", typed, "/config"], APP_PATIENCE_S)?;
+            homes.home.lab.radiators()[0].thermidor(&["restore", typed, "/config"], APP_TIMEOUT_S)?;
         let output = String::from_utf8(output.stderr)?;
         ensure!(output.contains(expected), "{output}");
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use thermidor_lab::home::{Home, Status};
 use thermidor_services::recipe::web::web_image;
 use thermidor_tests::homes::apps::{
-    APP_PATIENCE_S, declare_apps, eventually, form_with_examples, in_part, in_projects, radiator_of,
+    APP_TIMEOUT_S, declare_apps, eventually, form_with_examples, in_part, in_projects, radiator_of,
     request_page, wait_for_page, wait_until_whole, write_project_file,
 };
 use thermidor_tests::homes::friends::FriendHomes;
@@ -132,7 +132,7 @@ fn apps_with_a_shared_network_and_folder_move_fail_over_and_are_restored_togethe
     // During a move, the proxy gets no clients before the slow player listens.
     store(home, "slow")?;
     home.run_here(&["move", "player", second, "--no-wait"])?;
-    home.wait(APP_PATIENCE_S, "the proxy to move", |status| status.runs_on("proxy") == Some(second))?;
+    home.wait(APP_TIMEOUT_S, "the proxy to move", |status| status.runs_on("proxy") == Some(second))?;
     let to = SocketAddr::from((home.lab.floating(), PORT));
     let response = eventually("an answer", || home.lab.as_client(|| first_response(to))?)?;
     // On a busy machine the player may need longer than clients are kept waiting.
@@ -143,7 +143,7 @@ fn apps_with_a_shared_network_and_folder_move_fail_over_and_are_restored_togethe
         "the proxy got clients before the player listened: {response}"
     );
 
-    home.wait(APP_PATIENCE_S, "all to move", |status| common_radiator(status) == Some(second))?;
+    home.wait(APP_TIMEOUT_S, "all to move", |status| common_radiator(status) == Some(second))?;
     plays(home, "first")?;
     store(home, "moved")?;
     in_part(home, "fetcher", "fetcher", "rm /media/films/slow")?;
@@ -194,7 +194,7 @@ fn common_radiator(status: &Status) -> Option<&str> {
 fn wait_until_gathered(home: &Home) -> Result<String> {
     NAMES.iter().try_for_each(|name| wait_until_whole(home, name))?;
     let status =
-        home.wait(APP_PATIENCE_S, "all to run together", |status| common_radiator(status).is_some())?;
+        home.wait(APP_TIMEOUT_S, "all to run together", |status| common_radiator(status).is_some())?;
     Ok(common_radiator(&status).context("they are together")?.to_owned())
 }
 
@@ -243,7 +243,7 @@ fn a_power_cut_loses_no_stored_film(home: &Home) -> Result<()> {
     films.iter().try_for_each(|film| post(home, film))?;
 
     active.power_off()?;
-    home.wait(APP_PATIENCE_S, "all to fail over", |status| {
+    home.wait(APP_TIMEOUT_S, "all to fail over", |status| {
         common_radiator(status).is_some_and(|it| it != active.name())
     })?;
     films.iter().try_for_each(|film| plays(home, film))?;
@@ -278,7 +278,7 @@ fn a_restore_of_the_folder_reaches_both_apps(homes: &FriendHomes) -> Result<()> 
 
 fn the_folder_outlasts_an_app(home: &Home) -> Result<()> {
     home.run_here(&["service", "stop", "media"])?;
-    home.wait(APP_PATIENCE_S, "the stop", |s| s.service("media").is_some_and(|it| it.active.is_none()))?;
+    home.wait(APP_TIMEOUT_S, "the stop", |s| s.service("media").is_some_and(|it| it.active.is_none()))?;
     let running = radiator_of(home, "proxy")?
         .run("docker", &["ps", "--filter", "label=thermidor.home", "--format", "{{.Names}}"])?;
     ensure!(["player", "cinema", "fetcher"].iter().all(|name| !running.contains(name)), "{running}");
@@ -291,7 +291,7 @@ fn the_folder_outlasts_an_app(home: &Home) -> Result<()> {
     let started = || in_cinema(home, "cut -d' ' -f22 /proc/1/stat");
     let before = started()?;
     declare_with_traefik(home, &ENTRIES[..3])?;
-    home.wait(APP_PATIENCE_S, "the removal", |status| status.service("fetcher").is_none())?;
+    home.wait(APP_TIMEOUT_S, "the removal", |status| status.service("fetcher").is_none())?;
     plays(home, "last")?;
     ensure!(started()? == before, "the player has restarted");
     Ok(())

@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 use thermidor_lab::promise::ensure_kept;
 use thermidor_tests::homes::apps::{
-    APP_PATIENCE_S, declare_apps, eventually, move_app, radiator_of, request_page, wait_until_whole,
+    APP_TIMEOUT_S, declare_apps, eventually, move_app, radiator_of, request_page, wait_until_whole,
 };
 use thermidor_tests::homes::three_radiators::RADIATORS;
 use thermidor_tests::homes::uploads::{
@@ -100,7 +100,7 @@ fn clients_share_flushes_and_a_large_upload_a_logged_download_or_a_plain_folder_
 
     let ip = home.lab.radiator(active)?.address();
     let upload = |app: UploadApp, name: usize, bytes: usize| {
-        let timeout = Duration::from_secs(APP_PATIENCE_S);
+        let timeout = Duration::from_secs(APP_TIMEOUT_S);
         app.upload((ip, app.port).into(), &format!("files/{name}"), &"x".repeat(bytes), timeout)
     };
     for app in [PLAIN_APP, local] {

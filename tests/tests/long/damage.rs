@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use thermidor_lab::command::{output, until};
 use thermidor_lab::home::Home;
-use thermidor_tests::homes::mail_with_friend::{PATIENCE, form, imap, said_by, yaml};
+use thermidor_tests::homes::mail_with_friend::{WAIT_TIMEOUT, form, imap, output_of, yaml};
 use thermidor_tests::homes::output::await_output;
 use thermidor_tests::homes::places::{expect, typed};
 use thermidor_tests::homes::recovery::wait_for_backup;
@@ -36,7 +36,7 @@ fn damage(home: &Home, on: &[&str], place: impl Fn() -> Result<u64>, bytes: &[u8
 
 fn await_inbox(home: &Home, text: &str) -> Result<()> {
     let has_them = || Ok(imap(home, &READ_ALL).ok().filter(|all| all.contains(text)));
-    Ok(until(PATIENCE, text, has_them).map(drop)?)
+    Ok(until(WAIT_TIMEOUT, text, has_them).map(drop)?)
 }
 
 fn rotten_message(home: &Home) -> Result<()> {
@@ -47,7 +47,7 @@ fn rotten_message(home: &Home) -> Result<()> {
         let block = bytes.chunks(1024).position(|block| block.starts_with(b"Message-ID: <pay1000"));
         Ok(block.context("the message")? as u64 * 1024)
     };
-    let compare = || said_by(home, &["volume", "check", "mail"]);
+    let compare = || output_of(home, &["volume", "check", "mail"]);
 
     for _ in 0..2 {
         await_inbox(home, "<pay1000")?;
@@ -62,7 +62,7 @@ fn rotten_message(home: &Home) -> Result<()> {
         ensure!(is_rotten(imap(home, &READ_ALL)?), "the damage has missed the message");
 
         compare()?;
-        until(PATIENCE, "the repaired message", || {
+        until(WAIT_TIMEOUT, "the repaired message", || {
             Ok(imap(home, &READ_ALL).is_ok_and(|all| !is_rotten(all)).then_some(()))
         })?;
     }
@@ -96,7 +96,7 @@ fn damaged_inbox(home: &Home) -> Result<()> {
         .split('`')
         .find(|it| it.starts_with("thermidor volume rm-snapshot"))
         .context(printed.clone())?;
-    said_by(home, &hint.split_whitespace().skip(1).collect::<Vec<_>>())?;
+    output_of(home, &hint.split_whitespace().skip(1).collect::<Vec<_>>())?;
 
     damage(home, &BOTH, block, &[7; 1024])?;
     await_output(home, "salon", &["status"], "`thermidor volume repair mail`")?;
@@ -111,11 +111,11 @@ fn damaged_inbox(home: &Home) -> Result<()> {
     await_output(home, "salon", &["events"], "is repaired now")?;
 
     // The newest backup lacks the message, and the advice must not lead to it.
-    said_by(home, &["backup", "run", "mail"])?;
+    output_of(home, &["backup", "run", "mail"])?;
     let hint = printed.split('`').find(|it| it.starts_with("thermidor restore")).context(printed.clone())?;
-    said_by(home, &hint.split_whitespace().skip(1).collect::<Vec<_>>())?;
+    output_of(home, &hint.split_whitespace().skip(1).collect::<Vec<_>>())?;
     await_inbox(home, "<pay1000")?;
-    said_by(home, &["backup", "run", "mail"]).map(drop)
+    output_of(home, &["backup", "run", "mail"]).map(drop)
 }
 
 fn destroyed_file_system(home: &Home) -> Result<()> {
@@ -126,11 +126,11 @@ fn destroyed_file_system(home: &Home) -> Result<()> {
 
     let whole = yaml(&BOTH);
     home.apply(whole.split("services:").next().context("the radiators")?)?;
-    until(PATIENCE, "its removal", || Ok(home.run_here(&["volume", "rm", "mail", "--yes"]).ok()))?;
-    until(PATIENCE, "an empty volume", || Ok(home.apply(&whole).ok()))?;
+    until(WAIT_TIMEOUT, "its removal", || Ok(home.run_here(&["volume", "rm", "mail", "--yes"]).ok()))?;
+    until(WAIT_TIMEOUT, "an empty volume", || Ok(home.apply(&whole).ok()))?;
 
     imap(home, &[])?;
-    said_by(home, &["restore", "mail", "--yes"])?;
+    output_of(home, &["restore", "mail", "--yes"])?;
     await_inbox(home, "<pay1000")
 }
 
@@ -142,7 +142,7 @@ fn damaged_mail_is_repaired_by_the_home_or_by_following_its_advice() -> Result<(
         format!("Message-ID: <pay1000@test>\r\n\r\n{}", format!("{}\r\n", "z".repeat(900)).repeat(3500));
     imap(&home, &[&format!("APPEND INBOX (\\Seen) {{{}+}}\r\n{text}", text.len())])?;
 
-    said_by(&home, &["backup", "run"])?;
+    output_of(&home, &["backup", "run"])?;
     wait_for_backup(&home, "salon", "mail")?;
     home.wait(120, "two replicas", |s| BOTH.iter().all(|name| s.in_sync(name)))?;
 

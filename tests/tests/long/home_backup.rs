@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use thermidor_lab::home::Home;
 use thermidor_lab::images::record;
 use thermidor_lab::{Lab, Radiator};
-use thermidor_tests::homes::apps::{APP_PATIENCE_S, eventually, options_with_stand_ins, write_project_file};
+use thermidor_tests::homes::apps::{APP_TIMEOUT_S, eventually, options_with_stand_ins, write_project_file};
 use thermidor_tests::homes::places::{UsbDisk, add_backup, expect, recover, shell, typed, write_words};
 
 const USB: &str = "/run/usb";
@@ -59,7 +59,7 @@ fn protect_the_home(home: &Home, usb: &UsbDisk) -> Result<String> {
 
     ensure!(home.apply(&format!("{YAML}backup: {{ to: [ nowhere ] }}\n")).is_err());
     home.apply(YAML)?;
-    home.wait(APP_PATIENCE_S, "the notes to run", |status| status.runs_on("notes").is_some())?;
+    home.wait(APP_TIMEOUT_S, "the notes to run", |status| status.runs_on("notes").is_some())?;
     eventually("the lack of a backup", || expect(check()?, false, "needs attention: notes has no backup"))?;
 
     usb.plug(salon, USB)?;
@@ -84,7 +84,7 @@ fn add_the_album(home: &Home, disk: &UsbDisk) -> Result<()> {
     let file = file.display().to_string();
     expect(typed(salon, &["apply", &file], "")?, false, "+ backup of album: /run/media/disk, 6.0 GiB")?;
     expect(typed(salon, &["apply", &file, "--yes"], "")?, true, "Applied")?;
-    home.wait(APP_PATIENCE_S, "the album to run", |status| status.runs_on("album").is_some())?;
+    home.wait(APP_TIMEOUT_S, "the album to run", |status| status.runs_on("album").is_some())?;
     expect(typed(salon, &["backup", "run", "album"], "")?, true, "album at disk: done")?;
 
     let copy = salon.dir().join("copy").display().to_string();
@@ -182,7 +182,7 @@ fn recover_onto_an_empty_disk(home: &mut Home, usb: &UsbDisk, words: &str) -> Re
 
     ensure!(recover(home, words, USB, "")?.contains("album needs /run/media/disk"));
     eventually("the folder to be accepted", || home.run_here(&["service", "accept-folders", "album"]))?;
-    home.wait(APP_PATIENCE_S, "the album to run again", |status| status.runs_on("album").is_some())?;
+    home.wait(APP_TIMEOUT_S, "the album to run again", |status| status.runs_on("album").is_some())?;
     ensure!(files(home.lab.radiator("neuf")?)? == "2026/hill 2026/sea");
     Ok(())
 }
@@ -202,7 +202,7 @@ volumes: { diary: { size: 64m } }
     let home = Home::new(thermidor_tests::lab("add-waits", &["salon"], &[record()])?, "salon");
     home.form()?;
     home.apply(yaml)?;
-    home.wait(APP_PATIENCE_S, "the diary to run", |status| status.runs_on("diary").is_some())?;
+    home.wait(APP_TIMEOUT_S, "the diary to run", |status| status.runs_on("diary").is_some())?;
 
     let salon = home.lab.radiator("salon")?;
     shell(

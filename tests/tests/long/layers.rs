@@ -5,7 +5,7 @@ use std::time::Duration;
 use thermidor_api::states::ServiceState;
 use thermidor_lab::home::{Home, Member, Status};
 use thermidor_tests::homes::apps::{
-    APP_PATIENCE_S, eventually, form_patient_with_examples, in_part, in_projects, move_app, radiator_of,
+    APP_TIMEOUT_S, eventually, form_patient_with_examples, in_part, in_projects, move_app, radiator_of,
     wait_until_whole, write_project_file,
 };
 use thermidor_tests::homes::jobs::{hall, set_cold};
@@ -86,12 +86,12 @@ fn problem_with(home: &Home, needle: &str) -> Result<String> {
     let find = |status: &Status| {
         status.radiators.iter().flat_map(|it| &it.troubles).find(|text| text.contains(needle)).cloned()
     };
-    find(&home.wait(APP_PATIENCE_S, needle, |status| find(status).is_some())?).context("it has gone")
+    find(&home.wait(APP_TIMEOUT_S, needle, |status| find(status).is_some())?).context("it has gone")
 }
 
 fn wait_for_no_problem_with(home: &Home, needle: &str) -> Result<()> {
     let has_problem = |it: &Member| it.troubles.iter().any(|text| text.contains(needle));
-    home.wait(APP_PATIENCE_S, &format!("the end of `{needle}`"), |s| !s.radiators.iter().any(has_problem))
+    home.wait(APP_TIMEOUT_S, &format!("the end of `{needle}`"), |s| !s.radiators.iter().any(has_problem))
         .map(drop)
 }
 
@@ -102,7 +102,7 @@ fn quoted<'a>(text: &'a str, start: &str) -> Result<&'a str> {
 
 fn wait_until_on(home: &Home, app: &str, radiator: &str) -> Result<()> {
     let what = format!("{app} to run on {radiator}");
-    home.wait(APP_PATIENCE_S, &what, |status| status.runs_on(app) == Some(radiator)).map(drop)
+    home.wait(APP_TIMEOUT_S, &what, |status| status.runs_on(app) == Some(radiator)).map(drop)
 }
 
 #[test]
@@ -182,7 +182,7 @@ volumes: { tally: { size: 64m } }
     };
     let has_run = |times: usize| {
         eventually("the task's runs", || {
-            let status = home.wait(APP_PATIENCE_S, "the task to end", |s| ended_on(s).is_some())?;
+            let status = home.wait(APP_TIMEOUT_S, "the task to end", |s| ended_on(s).is_some())?;
             let active = home.lab.radiator(&ended_on(&status).context("it has ended")?)?;
             let volume = active.paths()?.data.join("volumes/tally/mnt");
             let runs =
@@ -239,7 +239,7 @@ fn data_outside_the_volumes_stays_until_it_has_one_and_outlives_a_failover() -> 
     set_cold(&home, "salon", false)?;
     set_cold(&home, "bureau", true)?;
     wait_until_on(&home, "plain", "bureau")?;
-    let status = home.wait(APP_PATIENCE_S, "the status", |status| status.quorum)?;
+    let status = home.wait(APP_TIMEOUT_S, "the status", |status| status.quorum)?;
     for (service, path) in [("wiki", "/app/data/db"), ("diary", "/app/data/db"), ("cache", "/data")] {
         let reason = &status.service(service).context("it is declared")?.reason;
         ensure!(reason.contains(&format!("stays on salon: it keeps data in {path}")), "{reason}");
@@ -288,7 +288,7 @@ fn a_failover_sets_the_files_aside(home: &Home) -> Result<()> {
     wait_until_whole(home, "diary")?;
 
     salon.power_off()?;
-    home.wait(APP_PATIENCE_S, "the failover", |s| s.runs_on("diary").is_some_and(|on| on != "salon"))?;
+    home.wait(APP_TIMEOUT_S, "the failover", |s| s.runs_on("diary").is_some_and(|on| on != "salon"))?;
     assert_eq!(seeded(home, "diary")?, before);
     salon.power_on()?;
 

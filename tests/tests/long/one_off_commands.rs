@@ -8,7 +8,7 @@ use thermidor_lab::home::Home;
 use thermidor_lab::{Lab, Options, Radiator};
 use thermidor_model::spec::APP_RECORDS;
 use thermidor_tests::homes::apps::{
-    APP_PATIENCE_S, container_of, declare_apps, eventually, move_app, radiator_of, wait_until_whole,
+    APP_TIMEOUT_S, container_of, declare_apps, eventually, move_app, radiator_of, wait_until_whole,
     write_project_file,
 };
 
@@ -238,9 +238,8 @@ fn an_export_right_after_a_stop_has_the_last_write(home: &Home) -> Result<()> {
 }
 
 fn a_stopped_app_starts_only_dependencies(home: &Home) -> Result<()> {
-    let stopped = || {
-        home.wait(APP_PATIENCE_S, "the stop", |s| s.service("notes").is_some_and(|it| it.active.is_none()))
-    };
+    let stopped =
+        || home.wait(APP_TIMEOUT_S, "the stop", |s| s.service("notes").is_some_and(|it| it.active.is_none()));
     stopped()?;
     assert!(
         home.expect_refusal_on(SEAT, &["exec", "notes/web", "true"])?.contains("thermidor run notes/web")

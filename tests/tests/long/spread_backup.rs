@@ -9,7 +9,7 @@ use thermidor_api::backups::{BackupLine, SpreadLine};
 use thermidor_lab::command::until;
 use thermidor_lab::home::Home;
 use thermidor_lab::{Lab, Options};
-use thermidor_tests::homes::friends::{PATIENCE, files};
+use thermidor_tests::homes::friends::{WAIT_TIMEOUT, files};
 use thermidor_tests::homes::recovery::{confirm_on, in_notes, json_output};
 
 /// Each home has one radiator of the same name.
@@ -55,7 +55,7 @@ fn form() -> Result<Home> {
         );
         home.create_and_apply(friend, friend, &yaml, "vault")?;
         home.befriend(friend, "salon", "maison")?;
-        home.wait_for_friend(PATIENCE.as_secs(), "salon", friend)?;
+        home.wait_for_friend(WAIT_TIMEOUT.as_secs(), "salon", friend)?;
     }
 
     home.switch_to("salon");
@@ -64,7 +64,7 @@ fn form() -> Result<Home> {
 
 fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Result<Option<T>>) -> Result<T> {
     let mut last = None;
-    let result = until(PATIENCE, what, || {
+    let result = until(WAIT_TIMEOUT, what, || {
         std::thread::sleep(Duration::from_millis(500));
         Ok(poll().unwrap_or_else(|error| {
             last = Some(error);

@@ -6,7 +6,7 @@ use thermidor_lab::command::output;
 use thermidor_lab::home::Home;
 use thermidor_lab::{Lab, home_images};
 use thermidor_tests::homes::mail_clients::{MAIL_SERVICE, MAIL_VOLUME, set_password};
-use thermidor_tests::homes::mail_with_friend::{deliver, imap, said_by};
+use thermidor_tests::homes::mail_with_friend::{deliver, imap, output_of};
 use thermidor_tests::homes::output::await_output;
 use thermidor_tests::options;
 
@@ -35,7 +35,7 @@ fn form<const N: usize>(test: &str, mut names: [&'static str; N]) -> Result<(Hom
 fn rescue(home: &Home) -> Result<()> {
     let radiator = home.lab.radiator(home.current_radiator())?;
     radiator.unit("run", |unit| unit.down())??;
-    said_by(home, &["rescue", "--others-are-unplugged"])?;
+    output_of(home, &["rescue", "--others-are-unplugged"])?;
     radiator.unit("run", |unit| unit.up())?;
     home.wait(120, "mail in the rescued home", |s| s.generation == 2 && s.runs_on("mail").is_some()).map(drop)
 }

@@ -10,7 +10,7 @@ use thermidor_api::{client, request};
 use thermidor_lab::command::until;
 use thermidor_lab::home::{Home, Member};
 use thermidor_lab::{CLIENT, switch};
-use thermidor_tests::homes::agreement::Sight;
+use thermidor_tests::homes::agreement::Observation;
 use thermidor_tests::homes::three_radiators::RecordHome;
 
 const TIMEOUT: Duration = Duration::from_secs(240);
@@ -106,7 +106,7 @@ fn each_failure_is_in_the_verdict_and_is_sent_once_when_it_begins_and_when_it_en
     let count = |path: &str, text: &str| {
         requests.lock().iter().filter(|(to, body)| to.starts_with(path) && body.contains(text)).count()
     };
-    let is_safe = |sight: &Sight| {
+    let is_safe = |sight: &Observation| {
         sight.is_healthy()
             && sight.verdict.text == "record is running. The home survives the loss of any one radiator."
     };

@@ -7,7 +7,7 @@ use thermidor_lab::Radiator;
 use thermidor_lab::command::until;
 use thermidor_lab::radiator::ENGINE;
 use thermidor_model::ProblemCode;
-use thermidor_tests::homes::agreement::Sight;
+use thermidor_tests::homes::agreement::Observation;
 use thermidor_tests::homes::three_radiators::{RADIATORS, RecordHome};
 
 fn signal_service(radiator: &Radiator, signal: &str) -> Result<()> {
@@ -15,7 +15,7 @@ fn signal_service(radiator: &Radiator, signal: &str) -> Result<()> {
     Ok(())
 }
 
-fn has_problem(sight: &Sight, code: &ProblemCode) -> bool {
+fn has_problem(sight: &Observation, code: &ProblemCode) -> bool {
     sight.verdict.needs_a_person() && sight.verdict.problems.iter().any(|problem| problem.code == *code)
 }
 
@@ -29,11 +29,11 @@ fn suffer(
     let active = record.active().unwrap();
     record.run_commands_away_from(&[&active]).unwrap();
     let fault = |record: &RecordHome| {
-        record.agrees("a healthy home under load", Sight::is_healthy)?;
+        record.agrees("a healthy home under load", Observation::is_healthy)?;
         set(record, record.radiator(&active)?, true)?;
         record.agrees(what, |sight| has_problem(sight, &code) && sight.is_served == is_served)?;
         set(record, record.radiator(&active)?, false)?;
-        record.agrees(&format!("the end of {what}"), Sight::is_healthy).map(drop)
+        record.agrees(&format!("the end of {what}"), Observation::is_healthy).map(drop)
     };
     record.audit_during(fault).unwrap();
 }
@@ -97,7 +97,7 @@ fn a_power_cut_of_the_whole_house_is_in_the_events_with_its_length() {
             record.home.lab.radiators().iter().try_for_each(Radiator::power_off)?;
             std::thread::sleep(Duration::from_secs(95));
             record.home.lab.radiators().iter().try_for_each(Radiator::power_on)?;
-            record.agrees("the end of the power cut", Sight::is_healthy)?;
+            record.agrees("the end of the power cut", Observation::is_healthy)?;
 
             let find_event = || {
                 std::thread::sleep(Duration::from_secs(2));
@@ -134,7 +134,7 @@ fn a_service_that_hangs_is_restarted_and_loses_nothing() {
                 Ok(restarts().is_ok_and(|count| count > 0).then_some(()))
             })?;
 
-            record.agrees("the restarted service", Sight::is_healthy)?;
+            record.agrees("the restarted service", Observation::is_healthy)?;
             ensure!(restarts()? == 1 && record.active()? == active, "it was restarted once, in its place");
             Ok(())
         };

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::process::Stdio;
 use thermidor_api::verdict::{Condition, Level};
 use thermidor_lab::home_images;
-use thermidor_tests::homes::agreement::{GreetedClient, Sight};
+use thermidor_tests::homes::agreement::{GreetedClient, Observation};
 use thermidor_tests::homes::friends::{
     FriendHomes, MAISON, form_maison, radiators_yaml, wait_until_in_sync, without_backups,
 };
@@ -30,7 +30,7 @@ fn the_verdict_on_mail_agrees_with_a_sender() -> Result<()> {
     home.apply(&yaml)?;
     let sender = GreetedClient { home, service: "mail", address: (floating, 25).into(), first_words: "" };
     homes.run_ok(&["backup", "run"])?;
-    sender.agrees("a healthy home", Sight::is_healthy)?;
+    sender.agrees("a healthy home", Observation::is_healthy)?;
 
     std::thread::scope(|scope| {
         let backup = scope.spawn(|| homes.run_ok(&["backup", "run", "mail"]));
@@ -47,15 +47,15 @@ fn the_verdict_on_mail_agrees_with_a_sender() -> Result<()> {
     in_mail("kill -STOP -1")?;
     sender.agrees("frozen mail", |sight| !sight.is_served && sight.verdict.needs_a_person())?;
     in_mail("kill -CONT -1")?;
-    sender.agrees("thawed mail", Sight::is_healthy)?;
+    sender.agrees("thawed mail", Observation::is_healthy)?;
 
     in_mail("fallocate -l $(( $(df --output=avail -B1 /srv/mail | tail -1) - 4000000 )) /srv/mail/large")?;
     let refuses =
-        |sight: &Sight| sight.verdict.problems.iter().any(|it| it.text.contains("but refuses mail"));
+        |sight: &Observation| sight.verdict.problems.iter().any(|it| it.text.contains("but refuses mail"));
     let full = sender.agrees("a full volume", refuses)?;
     ensure!((full.condition, &full.verdict.level) == (Condition::Running, &Level::Attention), "{full:?}");
     in_mail("rm /srv/mail/large")?;
-    sender.agrees("room on the volume", Sight::is_healthy)?;
+    sender.agrees("room on the volume", Observation::is_healthy)?;
 
     // The account is declared, so its password is a secret.
     let mut change =

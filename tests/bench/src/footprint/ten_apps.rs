@@ -11,7 +11,7 @@ use std::time::Duration;
 use thermidor_lab::home::{Home, Status};
 use thermidor_lab::{Lab, Options};
 use thermidor_tests::homes::apps::{
-    APP_PATIENCE_S, declare_apps, move_app, options_with_stand_ins, radiator_of, wait_for_address_at,
+    APP_TIMEOUT_S, declare_apps, move_app, options_with_stand_ins, radiator_of, wait_for_address_at,
     wait_until_whole, write_project_file,
 };
 use thermidor_tests::homes::three_radiators::RADIATORS;
@@ -87,7 +87,7 @@ fn sample(environment: &BenchEnvironment) -> Result<IdleSamples> {
             usage.log(environment, &format!("{case}, {}", radiator.name()));
         }
 
-        let after = home.wait(APP_PATIENCE_S, "the status", |status| status.quorum)?;
+        let after = home.wait(APP_TIMEOUT_S, "the status", |status| status.quorum)?;
         let epochs =
             |status: &Status| status.services.iter().map(|service| service.epoch).collect::<Vec<_>>();
         let is_same = after.leader == status.leader && epochs(&after) == epochs(&status);

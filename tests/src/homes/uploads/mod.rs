@@ -1,7 +1,7 @@
 //! A home with an app that keeps files and rows without fsync, and clients that remember what it has confirmed.
 
 use super::apps::{
-    APP_PATIENCE_S, eventually, form_with_examples, move_app, options_with_stand_ins, radiator_of,
+    APP_TIMEOUT_S, eventually, form_with_examples, move_app, options_with_stand_ins, radiator_of,
     request_page, wait_until_whole, write_project_file,
 };
 use super::three_radiators::RADIATORS;
@@ -282,7 +282,7 @@ pub fn cut_power_under_uploads<const N: usize>(
 
     let mut outcomes = Vec::new();
     for ((Uploader { app, .. }, expected), count) in uploaders.into_iter().zip(results).zip(counts) {
-        home.wait(APP_PATIENCE_S, "the failover", |s| s.runs_on(app.name).is_some_and(|on| on != active))?;
+        home.wait(APP_TIMEOUT_S, "the failover", |s| s.runs_on(app.name).is_some_and(|on| on != active))?;
         let mut outcome = CutOutcome { confirmed: count.into_inner(), lost: Vec::new() };
         for (path, content) in expected.ok().context("a client has panicked")? {
             if app.download(home, &path)? != content {

@@ -11,7 +11,7 @@ use thermidor_lab::home::Home;
 use thermidor_lab::switch::{self, Port};
 use thermidor_lab::{CLIENT, Radiator};
 use thermidor_tests::homes::apps::{
-    APP_PATIENCE_S, declare_apps, eventually, form_patient_with_examples, in_part, move_app, radiator_of,
+    APP_TIMEOUT_S, declare_apps, eventually, form_patient_with_examples, in_part, move_app, radiator_of,
     wait_for_address_at, wait_for_page, wait_until_whole, write_project_file,
 };
 use thermidor_tests::homes::three_radiators::RADIATORS;
@@ -70,7 +70,7 @@ fn the_examples_serve_through_a_power_cut_and_an_app_sees_who_calls() -> Result<
     wait_for_blocks(&home, blocks)?;
 
     plug_in_stick(home.lab.radiator("ballon")?)?;
-    home.wait(APP_PATIENCE_S, "Zigbee to follow its stick", |s| s.runs_on("zigbee") == Some("ballon"))?;
+    home.wait(APP_TIMEOUT_S, "Zigbee to follow its stick", |s| s.runs_on("zigbee") == Some("ballon"))?;
     assert_eq!(retained(&home, 1884, "zigbee2mqtt/bridge/state")?, r#"{"state":"online"}"#);
     assert_eq!(in_part(&home, "zigbee", "zigbee2mqtt", "cat /app/data/paired")?, "lamp");
     Ok(())

@@ -6,7 +6,7 @@ use thermidor_api::{client, request::State};
 use thermidor_lab::command::output;
 use thermidor_lab::home::Home;
 use thermidor_lab::{CLIENT, switch};
-use thermidor_tests::homes::apps::{APP_PATIENCE_S, eventually, write_project_file};
+use thermidor_tests::homes::apps::{APP_TIMEOUT_S, eventually, write_project_file};
 
 const COMPOSE: &str = "services:\n  app:\n    image: python:3.11-slim\n    init: true\n    \
     command: python3 /app.py 0.0.0.0\n    environment: { PORT: 8000 }\n    expose: [ 8000 ]\n    \
@@ -40,11 +40,11 @@ fn undisturbed(home: &Home, request: impl Fn() -> Result<String>) -> Result<Stri
 }
 
 pub fn everything_passes(home: &Home) -> Result<()> {
-    let status = home.wait(APP_PATIENCE_S, "the web server", |s| s.runs_on("web").is_some())?;
+    let status = home.wait(APP_TIMEOUT_S, "the web server", |s| s.runs_on("web").is_some())?;
     if status.runs_on("web") == Some("ballon") {
         eventually("a move of the web server", || home.run_here(&["move", "web", "salon"]))?;
         // A move ends an upload.
-        home.wait(APP_PATIENCE_S, "it to have moved", |s| s.runs_on("web") == Some("salon"))?;
+        home.wait(APP_TIMEOUT_S, "it to have moved", |s| s.runs_on("web") == Some("salon"))?;
     }
 
     let root = eventually("the home's root", || {

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, anyhow};
 use std::net::SocketAddr;
-use thermidor_lab::client::imap::{Answer, Imap, ImapError};
+use thermidor_lab::client::imap::{Imap, ImapError, Response};
 use thermidor_lab::client::load::SendError;
 use thermidor_lab::client::smtp::{ID_DOMAIN, Smtp};
 use thermidor_lab::home::Home;
@@ -44,7 +44,7 @@ impl Inbox {
 
     pub fn read(home: &Home) -> Result<Self> {
         let to = address(home, 993)?;
-        let fetch = || -> Result<Answer, ImapError> {
+        let fetch = || -> Result<Response, ImapError> {
             let mut session = Imap::open(to, USER, PASSWORD)?;
             session.ask("EXAMINE INBOX")?;
             session.ask("UID FETCH 1:* (BODY.PEEK[])")

@@ -14,7 +14,7 @@ use thermidor_lab::Radiator;
 use thermidor_lab::home::Home;
 use thermidor_lab::promise::ensure_kept;
 use thermidor_tests::homes::apps::{
-    APP_PATIENCE_S, declare_apps, eventually, form_with_examples, in_part, radiator_of, wait_until_whole,
+    APP_TIMEOUT_S, declare_apps, eventually, form_with_examples, in_part, radiator_of, wait_until_whole,
     write_project_file,
 };
 use thermidor_tests::homes::places::{UsbDisk, add_backup, expect, typed};
@@ -91,7 +91,7 @@ fn an_app_goes_on_after_a_cut_of_ten_minutes() -> Result<()> {
 fn an_app_goes_on_after_a_crash_of_the_only_voters_daemon() -> Result<()> {
     let home = shop::form("only-voter", &RADIATORS[..2])?;
     goes_on_after(&home, "crash", |active| {
-        home.wait(APP_PATIENCE_S, "the app's radiator to be the only voter", |s| {
+        home.wait(APP_TIMEOUT_S, "the app's radiator to be the only voter", |s| {
             s.voters() == 1 && s.leader.as_deref() == Some(active.name())
         })?;
 
@@ -194,7 +194,7 @@ fn shut_down_during_a_cut(mut home: Home) -> Result<()> {
 
         active.power_off()?;
         home.lab.switch_on()?;
-        home.wait(APP_PATIENCE_S, "a failover", |s| s.runs_on(APP).is_some_and(|on| on != name)).map(drop)
+        home.wait(APP_TIMEOUT_S, "a failover", |s| s.runs_on(APP).is_some_and(|on| on != name)).map(drop)
     })?;
 
     active.power_on()?;
@@ -261,7 +261,7 @@ fn an_isolated_loser_sends_and_writes_nothing_and_is_killed_when_it_learns() -> 
 
     under_uploads(&home, "failover", || {
         others.iter().try_for_each(|other| home.lab.cut(&name, other))?;
-        home.wait(APP_PATIENCE_S, "a failover", |s| s.runs_on(APP).is_some_and(|on| on != name)).map(drop)
+        home.wait(APP_TIMEOUT_S, "a failover", |s| s.runs_on(APP).is_some_and(|on| on != name)).map(drop)
     })?;
     wait_until_frozen(loser)?;
     for (name, connection) in [("the app", &mut outgoing), ("the ingress", &mut download)] {

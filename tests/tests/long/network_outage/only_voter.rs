@@ -5,7 +5,7 @@ use super::shop::{self, APP, Instance, Redis};
 use anyhow::{Result, ensure};
 use thermidor_lab::home::{Home, Status};
 use thermidor_tests::homes::apps::{
-    APP_PATIENCE_S, declare_apps, eventually, wait_for_address_at, wait_until_whole, write_project_file,
+    APP_TIMEOUT_S, declare_apps, eventually, wait_for_address_at, wait_until_whole, write_project_file,
 };
 
 /// The principal service by its name, so that the vote stays with it.
@@ -38,7 +38,7 @@ fn an_only_voter_that_loses_its_carrier_takes_nothing_from_the_other_radiator() 
             && s.runs_on("bell") == Some("salon")
             && s.member("bureau").is_some_and(|it| !it.votes)
     };
-    home.wait(APP_PATIENCE_S, "the shop to run away from the vote", are_apart)?;
+    home.wait(APP_TIMEOUT_S, "the shop to run away from the vote", are_apart)?;
     wait_until_whole(&home, APP)?;
     wait_for_address_at(&home, "bell")?;
 
@@ -56,6 +56,6 @@ fn an_only_voter_that_loses_its_carrier_takes_nothing_from_the_other_radiator() 
     salon_gets_a_second_link(&home)?;
     bureau.power_off()?;
     home.lab.switch_off()?;
-    home.wait(APP_PATIENCE_S, "a failover", |s| s.runs_on(APP) == Some("salon"))?;
+    home.wait(APP_TIMEOUT_S, "a failover", |s| s.runs_on(APP) == Some("salon"))?;
     Ok(home.lab.ensure_no_panic()?)
 }

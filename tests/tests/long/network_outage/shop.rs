@@ -12,7 +12,7 @@ use thermidor_lab::home::Home;
 use thermidor_lab::{CLIENT, Radiator, switch};
 use thermidor_model::NodeId;
 use thermidor_tests::homes::apps::{
-    APP_PATIENCE_S, declare_apps, eventually, form_with_examples, radiator_of, wait_for_address_at,
+    APP_TIMEOUT_S, declare_apps, eventually, form_with_examples, radiator_of, wait_for_address_at,
     wait_until_whole, write_project_file,
 };
 use thermidor_tests::homes::uploads::UploadApp;
@@ -89,7 +89,7 @@ impl Redis {
         eventually("Redis to answer", || {
             let to = SocketAddr::from((ip, 6379));
             let stream = home.lab.as_client(|| TcpStream::connect_timeout(&to, UPLOAD_TIMEOUT))??;
-            stream.set_read_timeout(Some(Duration::from_secs(APP_PATIENCE_S)))?;
+            stream.set_read_timeout(Some(Duration::from_secs(APP_TIMEOUT_S)))?;
             let mut redis = Self(Lines::new(stream));
             redis.expect("PING", "+PONG")?;
             Ok(redis)

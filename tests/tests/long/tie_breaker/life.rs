@@ -12,7 +12,8 @@ use thermidor_tests::homes::apps::eventually;
 use thermidor_tests::homes::friends::MAISON;
 use thermidor_tests::homes::places::{BackupServer, LOGIN_PASSWORD, UsbDisk, expect, shell};
 use thermidor_tests::homes::tie_breaker::{
-    ARMING_S, PLACE, Pair, add_place, add_tie_breaker, serves_alone, wait_until_alone, wait_until_armed,
+    ARMING_TIMEOUT_S, PLACE, Pair, add_place, add_tie_breaker, serves_alone, wait_until_alone,
+    wait_until_armed,
 };
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -132,7 +133,7 @@ fn the_place_is_away(home: &mut Home, pair: Pair) -> Result<()> {
     home.switch_to(pair.active);
     home.lab.cut_all("nas")?;
     let is_disarmed = |status: &Status| !status.is_armed() && serves_alone(status, MAIL, pair.active);
-    let status = home.wait(ARMING_S, "the tie-breaker to disarm", is_disarmed)?;
+    let status = home.wait(ARMING_TIMEOUT_S, "the tie-breaker to disarm", is_disarmed)?;
     ensure!(status.tie_breaker.is_some_and(|it| it.why.is_some()), "`status` gives no reason");
 
     Ok(home.lab.radiator(pair.idle)?.power_off()?)
@@ -167,7 +168,7 @@ fn a_third_member_comes_and_goes(home: &mut Home, _: Pair) -> Result<()> {
     let declared = home.run_here(&["home-yaml"])?;
     home.apply(&declared.replacen("radiators:\n", "radiators:\n  ballon: { heats: room, power: 250 }\n", 1))?;
     let are_three = |status: &Status| status.voters() == 3 && !status.is_armed() && status.in_sync("ballon");
-    home.wait(ARMING_S, "three voters", are_three)?;
+    home.wait(ARMING_TIMEOUT_S, "three voters", are_three)?;
 
     home.run_here(&["off", "ballon", "--power-off", "--yes"])?;
     home.lab.radiator("ballon")?.power_off()?;
