@@ -17,7 +17,9 @@ use tokio::task::{JoinHandle, JoinSet};
 
 /// Start of the fixture's clock, in ms since the Unix epoch.
 pub const START_MS: u64 = 1_764_000_000_000;
-pub const PATIENCE: Duration = Duration::from_secs(30);
+
+pub const TIMEOUT: Duration = Duration::from_secs(30);
+
 pub const V2: &str = "application/vnd.x.restic.rest.v2";
 pub const V1: &str = "application/vnd.x.restic.rest.v1";
 
@@ -27,7 +29,8 @@ pub fn home(name: &str) -> HomeName {
 
 /// A statement of bob for alice's vault about a folder.
 pub fn statement(folder: &str, number: u64, says: StatementBody) -> Statement {
-    let (home, vault) = (home("bob"), home("alice"));
+    let vault = home("alice");
+    let home = home("bob");
     Statement {
         version: VERSION,
         home,
@@ -40,7 +43,7 @@ pub fn statement(folder: &str, number: u64, says: StatementBody) -> Statement {
     }
 }
 
-/// Terms with 1 GiB.
+/// Terms with a quota of 1 GiB.
 pub fn terms() -> Terms {
     Terms::new(1 << 30)
 }
@@ -91,9 +94,9 @@ impl VaultFixture {
     pub async fn with(terms: Terms, change: impl FnOnce(&mut VaultSettings)) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let root = dir.path().to_owned();
-        let mut stage = Self::over(&root, terms, change).await;
-        stage._dir = Some(dir);
-        stage
+        let mut fixture = Self::over(&root, terms, change).await;
+        fixture._dir = Some(dir);
+        fixture
     }
 
     pub async fn over(root: &Path, terms: Terms, change: impl FnOnce(&mut VaultSettings)) -> Self {
@@ -101,6 +104,7 @@ impl VaultFixture {
         let uptime = Arc::new(AtomicU64::new(0));
         let mut settings = settings(&clock, &uptime);
         change(&mut settings);
+
         let vault = Vault::open(root, settings).unwrap();
         vault.lend(&home("bob"), terms).unwrap();
         let (at, accepting) = listen(vault.clone(), Caller::Proved(home("bob"))).await;
@@ -112,16 +116,18 @@ impl VaultFixture {
         let Self { vault, clock, uptime, root, accepting, _dir, .. } = self;
         accepting.abort();
         drop(vault);
+
         let begun = Instant::now();
         let vault = loop {
             match Vault::open(&root, settings(&clock, &uptime)) {
                 Ok(vault) => break vault,
-                Err(OpenError::Taken(_)) if begun.elapsed() < PATIENCE => {
+                Err(OpenError::Taken(_)) if begun.elapsed() < TIMEOUT => {
                     tokio::time::sleep(Duration::from_millis(10)).await;
                 }
                 Err(e) => panic!("{e}"),
             }
         };
+
         vault.lend(&home("bob"), terms).unwrap();
         let (at, accepting) = listen(vault.clone(), Caller::Proved(home("bob"))).await;
         Self { vault, at, clock, uptime, root, accepting, _dir }
@@ -129,39 +135,39 @@ impl VaultFixture {
 
     /// Creates bob's repository.
     pub async fn create(&self) {
-        assert_eq!(self.ask("POST", "/bob/?create=true", b"").await.status, 200);
+        assert_eq!(self.request("POST", "/bob/?create=true", b"").await.status, 200);
     }
 
-    pub async fn ask(&self, method: &str, path: &str, body: &[u8]) -> HttpReply {
-        self.ask_with(method, path, &[], body).await
+    pub async fn request(&self, method: &str, path: &str, body: &[u8]) -> HttpReply {
+        self.request_with(method, path, &[], body).await
     }
 
-    pub async fn ask_with(
+    pub async fn request_with(
         &self,
         method: &str,
         path: &str,
         headers: &[(&str, &str)],
         body: &[u8],
     ) -> HttpReply {
-        ask(self.at, method, path, headers, body).await
+        send_request(self.at, method, path, headers, body).await
     }
 
     /// Sends a blob under its right name.
     pub async fn save(&self, kind: &str, content: &[u8]) -> String {
         let path = format!("/bob/{kind}/{}", BlobName::of(content));
-        let said = self.ask("POST", &path, content).await;
-        assert_eq!(said.status, 200, "{}", said.text());
+        let reply = self.request("POST", &path, content).await;
+        assert_eq!(reply.status, 200, "{}", reply.text());
         path
     }
 
     pub async fn get(&self, path: &str) -> HttpReply {
-        self.ask("GET", path, b"").await
+        self.request("GET", path, b"").await
     }
 
     /// Sends raw data and leaves the connection open.
-    pub async fn raw(&self, said: &[u8]) -> TcpStream {
+    pub async fn raw(&self, bytes: &[u8]) -> TcpStream {
         let mut stream = TcpStream::connect(self.at).await.unwrap();
-        stream.write_all(said).await.unwrap();
+        stream.write_all(bytes).await.unwrap();
         stream
     }
 
@@ -186,7 +192,7 @@ impl VaultFixture {
     pub async fn assert_no_temporary_files(&self) {
         let begun = Instant::now();
         while !self.temporary().is_empty() {
-            assert!(begun.elapsed() < PATIENCE, "uploads are left: {:?}", self.temporary());
+            assert!(begun.elapsed() < TIMEOUT, "uploads are left: {:?}", self.temporary());
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
@@ -209,7 +215,7 @@ pub async fn accept(listener: TcpListener, vault: Vault, caller: Caller) {
     }
 }
 
-pub async fn ask(
+pub async fn send_request(
     at: SocketAddr,
     method: &str,
     path: &str,
@@ -217,6 +223,7 @@ pub async fn ask(
     body: &[u8],
 ) -> HttpReply {
     let mut stream = TcpStream::connect(at).await.unwrap();
+
     let mut head = format!("{method} {path} HTTP/1.1\r\nHost: vault\r\nConnection: close\r\n");
     for (name, value) in headers {
         head += &format!("{name}: {value}\r\n");
@@ -226,17 +233,19 @@ pub async fn ask(
     if method == "POST" && !has_length {
         head += &format!("Content-Length: {}\r\n", body.len());
     }
+
     stream.write_all(format!("{head}\r\n").as_bytes()).await.unwrap();
     // A body may be refused before all of it was sent.
     let _ = stream.write_all(body).await;
     read_reply(stream).await
 }
 
-/// Reads one answer to its end.
+/// Reads one response to its end.
 pub async fn read_reply(mut stream: TcpStream) -> HttpReply {
     let mut all = Vec::new();
-    let read = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut all)).await.expect("no answer");
+    let read = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut all)).await.expect("no answer");
     read.unwrap();
+
     let text_end = all.windows(4).position(|w| w == b"\r\n\r\n");
     let text_end = text_end.unwrap_or_else(|| panic!("no answer: {}", String::from_utf8_lossy(&all)));
     let head = String::from_utf8(all[..text_end].to_vec()).unwrap();
@@ -246,13 +255,14 @@ pub async fn read_reply(mut stream: TcpStream) -> HttpReply {
         .map(|line| line.split_once(": ").unwrap())
         .map(|(name, value)| (name.to_ascii_lowercase(), value.to_owned()))
         .collect();
+
     let rest = &all[text_end + 4..];
     let is_chunked = headers.iter().any(|(n, v)| n == "transfer-encoding" && v == "chunked");
     let body = if is_chunked { dechunk(rest) } else { rest.to_vec() };
     HttpReply { status, headers, body }
 }
 
-/// Panics if the last chunk is missing.
+/// Decodes a chunked body. Panics if the last chunk is missing.
 fn dechunk(mut rest: &[u8]) -> Vec<u8> {
     let mut body = Vec::new();
     loop {

@@ -1,7 +1,7 @@
 //! Incomplete snapshots, and those of a clock that was ahead: neither is taken for the newest, nor kept instead of
 //! complete ones of a known time.
 
-use crate::job::{Bob, ONE_A_DAY, clock, keep_clear_of_midnight, why};
+use crate::job::{Bob, ONE_A_DAY, clock, failure_of, keep_clear_of_midnight};
 use crate::restic_process::settings;
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
@@ -20,7 +20,7 @@ if [ "$1" = backup ] && [ -e "$dir/time" ]; then set -- "$@" --time "$(cat "$dir
 exec setpriv --bounding-set=-dac_override,-dac_read_search restic "$@"
 "#;
 
-/// Bob with such a restic, at a vault whose clock is right.
+/// Returns bob with the `WRAPPED` restic, at a vault whose clock is right.
 async fn bob() -> Bob {
     assert!(rustix::process::geteuid().is_root(), "only root can give up rights");
     let mut bob = Bob::new().await;
@@ -28,30 +28,33 @@ async fn bob() -> Bob {
     std::fs::write(&program, WRAPPED).unwrap();
     std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
     bob.restic = Restic::find(ResticSettings { program, ..settings(bob.dir.path()) }).await.unwrap();
-    bob.stage.clock.store(clock(), Ordering::SeqCst);
+    bob.fixture.clock.store(clock(), Ordering::SeqCst);
     bob
 }
 
 /// Sets whether a message can be read.
-fn readable(bob: &Bob, n: u64, is: bool) {
+fn set_readable(bob: &Bob, n: u64, is_readable: bool) {
     let path = bob.dir.path().join(format!("source/volumes/mail/marie/cur/{n}"));
-    std::fs::set_permissions(path, std::fs::Permissions::from_mode(if is { 0o644 } else { 0 })).unwrap();
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(if is_readable { 0o644 } else { 0 }))
+        .unwrap();
 }
 
-/// What the vault lists now, and which of these snapshots are not in the signed head.
-async fn shown(bob: &Bob) -> (BTreeSet<BlobName>, BTreeSet<BlobName>) {
+/// Returns the snapshots that the vault lists now, and those of them that are not in the signed head.
+async fn list_snapshots(bob: &Bob) -> (BTreeSet<BlobName>, BTreeSet<BlobName>) {
     let folder = thermidor_backup::vault::Folder::new("mail").unwrap();
     let stream = tokio::net::TcpStream::connect(bob.at).await.unwrap();
-    let (home, vault) = (crate::fixture::home("bob"), crate::fixture::home("alice"));
-    let patience = Duration::from_secs(20);
+    let home = crate::fixture::home("bob");
+    let vault = crate::fixture::home("alice");
+    let timeout = Duration::from_secs(20);
     let mut client =
-        thermidor_backup::vault::VaultClient::handshake(stream, home, vault, patience).await.unwrap();
+        thermidor_backup::vault::VaultClient::handshake(stream, home, vault, timeout).await.unwrap();
+
     let unsigned = client.unsigned_snapshots(&folder, &bob.kit.signer().unwrap().public()).await.unwrap();
     assert!(client.clock().is_some_and(|there| there.abs_diff(clock()) < 60_000), "{:?}", client.clock());
     (client.list(&folder, 0).await.unwrap().snapshots().clone(), unsigned)
 }
 
-fn is(name: &BlobName, record: &BackupRecord) -> bool {
+fn is_snapshot_of(name: &BlobName, record: &BackupRecord) -> bool {
     name.to_string().starts_with(record.snapshot.as_deref().unwrap())
 }
 
@@ -67,43 +70,51 @@ async fn an_incomplete_snapshot_is_in_no_head_and_replaces_no_complete_one() {
     let bob = bob().await;
     let whole = bob.back_up(&BackupRecord::default(), clock()).await;
     assert_eq!(whole.failure, None);
-    bob.message(5);
-    readable(&bob, 5, false);
-    let half = bob.back_up(&whole, clock()).await;
-    assert!(why(&half).0.contains("could not be read"), "{half:?}");
-    assert_eq!((half.made, &half.snapshot), (whole.made, &whole.snapshot));
-    let (all, unsigned) = shown(&bob).await;
-    assert_eq!((all.len(), unsigned.len()), (2, 1));
-    assert!(!is(unsigned.first().unwrap(), &whole));
-    // It is the last one of the day, but the complete one is kept for that day.
-    let tidied = bob.round().delete_old_snapshots(&ONE_A_DAY, &half, clock).await;
-    assert_eq!(tidied.failure, None);
-    assert_eq!(shown(&bob).await.0, all);
 
-    readable(&bob, 5, true);
+    bob.message(5);
+    set_readable(&bob, 5, false);
+    let half = bob.back_up(&whole, clock()).await;
+    assert!(failure_of(&half).0.contains("could not be read"), "{half:?}");
+    assert_eq!((half.made, &half.snapshot), (whole.made, &whole.snapshot));
+    let (all, unsigned) = list_snapshots(&bob).await;
+    assert_eq!((all.len(), unsigned.len()), (2, 1));
+    assert!(!is_snapshot_of(unsigned.first().unwrap(), &whole));
+
+    // It is the last one of the day, but the complete one is kept for that day.
+    let tidied = bob.job().delete_old_snapshots(&ONE_A_DAY, &half, clock).await;
+    assert_eq!(tidied.failure, None);
+    assert_eq!(list_snapshots(&bob).await.0, all);
+
+    set_readable(&bob, 5, true);
     let next = bob.back_up(&tidied, clock()).await;
     assert_eq!(next.failure, None);
-    assert_eq!(shown(&bob).await.1, unsigned, "it is not in a later head either");
-    let tidied = bob.round().delete_old_snapshots(&ONE_A_DAY, &next, clock).await;
+    assert_eq!(list_snapshots(&bob).await.1, unsigned, "it is not in a later head either");
+
+    let tidied = bob.job().delete_old_snapshots(&ONE_A_DAY, &next, clock).await;
     assert_eq!(tidied.failure, None);
-    let (mut left, unsigned) = shown(&bob).await;
+    let (mut remaining, unsigned) = list_snapshots(&bob).await;
     // Newer versions of restic keep the oldest snapshot too.
-    left.retain(|name| !is(name, &whole));
-    assert!(left.len() == 1 && is(left.first().unwrap(), &next) && unsigned.is_empty(), "{left:?}");
+    remaining.retain(|name| !is_snapshot_of(name, &whole));
+    assert!(
+        remaining.len() == 1 && is_snapshot_of(remaining.first().unwrap(), &next) && unsigned.is_empty(),
+        "{remaining:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_incomplete_first_snapshot_is_recognized_by_its_head() {
     let bob = bob().await;
-    readable(&bob, 1, false);
+    set_readable(&bob, 1, false);
+
     let half = bob.back_up(&BackupRecord::default(), clock()).await;
     assert!(half.failure.is_some() && half.made.is_none(), "{half:?}");
-    let (all, unsigned) = shown(&bob).await;
+    let (all, unsigned) = list_snapshots(&bob).await;
     assert!(all.len() == 1 && all == unsigned, "{unsigned:?}");
-    readable(&bob, 1, true);
+
+    set_readable(&bob, 1, true);
     let whole = bob.back_up(&half, clock()).await;
     assert_eq!(whole.failure, None);
-    assert_eq!(shown(&bob).await.1, unsigned);
+    assert_eq!(list_snapshots(&bob).await.1, unsigned);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -113,9 +124,10 @@ async fn a_snapshot_from_the_future_does_not_disturb_the_deletion_of_old_ones() 
     // Newer versions of restic keep the oldest snapshot too, so the one that must go is the second.
     let oldest = bob.back_up(&BackupRecord::default(), clock()).await;
     let others = async || {
-        let (left, _) = shown(&bob).await;
-        left.into_iter().filter(|name| !is(name, &oldest)).collect::<Vec<_>>()
+        let (remaining, _) = list_snapshots(&bob).await;
+        remaining.into_iter().filter(|name| !is_snapshot_of(name, &oldest)).collect::<Vec<_>>()
     };
+
     let mut record = bob.back_up(&oldest, clock()).await;
     write_time(bob.dir.path(), 24 * 365);
     record = bob.back_up(&record, clock()).await;
@@ -123,28 +135,34 @@ async fn a_snapshot_from_the_future_does_not_disturb_the_deletion_of_old_ones() 
     std::fs::remove_file(bob.dir.path().join("time")).unwrap();
     record = bob.back_up(&record, clock()).await;
     assert_eq!(record.failure, None);
-    let snapshots = bob.restic.snapshots(&bob.round().repository(None).unwrap()).await.unwrap();
+
+    let snapshots = bob.restic.snapshots(&bob.job().repository(None).unwrap()).await.unwrap();
     let last = snapshots.last().unwrap().id.as_str();
     assert!(
         last.starts_with(record.snapshot.as_deref().unwrap()),
         "the snapshot that was made last is the last one"
     );
 
-    let tidied = bob.round().delete_old_snapshots(&ONE_A_DAY, &record, clock).await;
+    let tidied = bob.job().delete_old_snapshots(&ONE_A_DAY, &record, clock).await;
     assert!(tidied.failure.is_none() && tidied.tidied.is_some(), "{tidied:?}");
-    let left = others().await;
-    assert_eq!(left.len(), 2, "the last one of today, and the one with an unknown time");
-    assert!(left.iter().any(|name| is(name, &record)) && left.iter().any(|name| is(name, &ahead)));
+    let remaining = others().await;
+    assert_eq!(remaining.len(), 2, "the last one of today, and the one with an unknown time");
+    assert!(
+        remaining.iter().any(|name| is_snapshot_of(name, &record))
+            && remaining.iter().any(|name| is_snapshot_of(name, &ahead))
+    );
+
     // After the time for which one a day is kept it is deleted too.
     for entry in std::fs::read_dir(bob.kept().join("snapshots")).unwrap() {
         let file = std::fs::File::options().write(true).open(entry.unwrap().path()).unwrap();
         let before = std::time::SystemTime::now() - Duration::from_secs(8 * 24 * 3600);
         file.set_modified(before).unwrap();
     }
-    let tidied = bob.round().delete_old_snapshots(&ONE_A_DAY, &tidied, clock).await;
+
+    let tidied = bob.job().delete_old_snapshots(&ONE_A_DAY, &tidied, clock).await;
     assert_eq!(tidied.failure, None);
-    let left = others().await;
-    assert!(left.len() == 1 && is(left.first().unwrap(), &record), "{left:?}");
+    let remaining = others().await;
+    assert!(remaining.len() == 1 && is_snapshot_of(remaining.first().unwrap(), &record), "{remaining:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -156,8 +174,9 @@ async fn a_snapshot_whose_wrong_time_has_come_does_not_replace_the_last_one() {
         write_time(bob.dir.path(), hours);
         record = bob.back_up(&record, clock()).await;
     }
-    let tidied = bob.round().delete_old_snapshots(&ONE_A_DAY, &record, clock).await;
+
+    let tidied = bob.job().delete_old_snapshots(&ONE_A_DAY, &record, clock).await;
     assert_eq!(tidied.failure, None);
-    let (left, _) = shown(&bob).await;
-    assert!(left.iter().any(|name| is(name, &record)), "{left:?}");
+    let (remaining, _) = list_snapshots(&bob).await;
+    assert!(remaining.iter().any(|name| is_snapshot_of(name, &record)), "{remaining:?}");
 }

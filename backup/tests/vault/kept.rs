@@ -10,7 +10,7 @@ use thermidor_model::kept_backups::Cutoff;
 use tokio::sync::watch;
 
 async fn orders_left(bob: &Bob) -> Vec<(u64, u64)> {
-    let all = bob.restic.snapshots(&bob.round().repository(None).unwrap()).await.unwrap();
+    let all = bob.restic.snapshots(&bob.job().repository(None).unwrap()).await.unwrap();
     all.iter().filter_map(|snapshot| snapshot.order()).map(|order| (order.generation, order.number)).collect()
 }
 
@@ -19,6 +19,7 @@ async fn kept_backups_outlast_retention_and_forget_until_they_are_released() {
     keep_clear_of_midnight().await;
     let bob = Bob::new().await;
     bob.agree(|terms| terms.share_percent = 100);
+
     let mut record = BackupRecord::default();
     for (generation, number) in [(1, 1), (1, 2), (1, 3), (2, 1), (2, 2)] {
         let files = FrozenFiles {
@@ -32,23 +33,24 @@ async fn kept_backups_outlast_retention_and_forget_until_they_are_released() {
             exclude: &[],
             progress: &watch::Sender::default(),
         };
-        record = bob.round().back_up_files(&files, &record, clock).await;
+        record = bob.job().back_up_files(&files, &record, clock).await;
     }
+
     let before_repair = Cutoff::Order(BackupOrder { generation: 1, number: 2, restore: 0 });
     let before_rescue = Cutoff::generation(2);
 
     let rescued = RetentionPolicy { all_before_generation: Some(2), ..ONE_A_DAY };
-    record = bob.round().delete_old_snapshots(&rescued, &record, clock).await;
+    record = bob.job().delete_old_snapshots(&rescued, &record, clock).await;
     assert_eq!(orders_left(&bob).await, [(1, 1), (1, 2), (1, 3), (2, 2)], "{record:?}");
 
     let keep = RetentionPolicy { kept: vec![before_repair, before_rescue], ..ONE_A_DAY };
-    record = bob.round().delete_old_snapshots(&keep, &record, clock).await;
+    record = bob.job().delete_old_snapshots(&keep, &record, clock).await;
     assert_eq!(orders_left(&bob).await, [(1, 1), (1, 3), (2, 2)], "{record:?}");
 
-    record = bob.round().forget(Forget::Before(clock() + 1000), &[before_rescue], &record, clock).await;
+    record = bob.job().forget(Forget::Before(clock() + 1000), &[before_rescue], &record, clock).await;
     assert_eq!(orders_left(&bob).await, [(1, 3), (2, 2)], "{record:?}");
 
-    record = bob.round().delete_old_snapshots(&ONE_A_DAY, &record, clock).await;
+    record = bob.job().delete_old_snapshots(&ONE_A_DAY, &record, clock).await;
     assert_eq!(orders_left(&bob).await, [(2, 2)], "{record:?}");
 }
 
@@ -74,7 +76,8 @@ async fn the_backup_that_has_shrunk_deletes_nothing_before_the_home_knows_of_it(
         images: &[],
         exclude: &[],
     };
-    let shrunk = bob.round().back_up_and_tidy(&files, &ONE_A_DAY, &full, clock).await;
+
+    let shrunk = bob.job().back_up_and_tidy(&files, &ONE_A_DAY, &full, clock).await;
     assert!(shrunk.shrinking_since(&full).is_some(), "{shrunk:?}");
     assert_eq!(bob.snapshot_count().await, 2);
 }

@@ -43,22 +43,24 @@ impl LossyLink {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let at = listener.local_addr().unwrap();
         let state = Arc::new(State { max: AtomicU64::new(u64::MAX), ..State::default() });
-        let held = state.clone();
+        let shared = state.clone();
+
         let task = tokio::spawn(async move {
             let mut all = JoinSet::new();
             loop {
                 let (client, _) = listener.accept().await.unwrap();
-                let held = held.clone();
+                let shared = shared.clone();
                 all.spawn(async move {
                     let server = TcpStream::connect(server).await.unwrap();
                     let (from_client, to_client) = client.into_split();
                     let (from_server, to_server) = server.into_split();
-                    let free = State { max: AtomicU64::new(u64::MAX), ..State::default() };
-                    let (up, down) = if for_downloads { (&free, &*held) } else { (&*held, &free) };
+                    let unlimited = State { max: AtomicU64::new(u64::MAX), ..State::default() };
+                    let (up, down) =
+                        if for_downloads { (&unlimited, &*shared) } else { (&*shared, &unlimited) };
                     // Whichever side ends first closes the other.
                     tokio::select! {
-                        () = carry(from_client, to_server, up) => {}
-                        () = carry(from_server, to_client, down) => {}
+                        () = forward(from_client, to_server, up) => {}
+                        () = forward(from_server, to_client, down) => {}
                     }
                 });
             }
@@ -66,7 +68,7 @@ impl LossyLink {
         Self { at, state, task }
     }
 
-    /// After that many more bytes it stops transferring, or is cut.
+    /// Makes the link fail after `bytes` more bytes: it is cut if `cuts` is set, and stalls otherwise.
     pub fn fail_after(&self, bytes: u64, cuts: bool) {
         self.state.cuts.store(cuts, Ordering::SeqCst);
         self.state.max.store(self.sent() + bytes, Ordering::SeqCst);
@@ -81,31 +83,33 @@ impl LossyLink {
         self.state.sent.load(Ordering::SeqCst)
     }
 
-    /// How often something did not arrive.
+    /// How many chunks have run into the limit.
     pub fn hits(&self) -> u64 {
         self.state.hits.load(Ordering::SeqCst)
     }
 }
 
-async fn carry(
+async fn forward(
     mut from: tokio::net::tcp::OwnedReadHalf,
     mut to: tokio::net::tcp::OwnedWriteHalf,
     state: &State,
 ) {
-    let mut piece = vec![0; 16 << 10];
+    let mut chunk = vec![0; 16 << 10];
     loop {
-        let Ok(count @ 1..) = from.read(&mut piece).await else { return };
+        let Ok(count @ 1..) = from.read(&mut chunk).await else { return };
         let sent = state.sent.fetch_add(count as u64, Ordering::SeqCst) + count as u64;
         if sent > state.max.load(Ordering::SeqCst) {
             state.hits.fetch_add(1, Ordering::SeqCst);
         }
+
         while sent > state.max.load(Ordering::SeqCst) {
             if state.cuts.load(Ordering::SeqCst) {
                 return;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        if to.write_all(&piece[..count]).await.is_err() {
+
+        if to.write_all(&chunk[..count]).await.is_err() {
             return;
         }
     }

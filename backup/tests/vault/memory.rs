@@ -1,6 +1,6 @@
 //! Memory that a vault uses while many clients send.
 
-use crate::fixture::{ask, random_bytes};
+use crate::fixture::{random_bytes, send_request};
 use crate::restic::{ServerSettings, start};
 use std::time::Duration;
 use thermidor_backup::vault::BlobName;
@@ -10,7 +10,8 @@ async fn sixty_four_uploads_at_once_take_64_mib_at_most() {
     let dir = tempfile::tempdir().unwrap();
     let at = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let vault = start(&ServerSettings { root: dir.path().to_owned(), at, up: 1 << 30 }).await;
-    assert_eq!(ask(at, "POST", "/bob/?create=true", &[], b"").await.status, 200);
+    assert_eq!(send_request(at, "POST", "/bob/?create=true", &[], b"").await.status, 200);
+
     let mut all = tokio::task::JoinSet::new();
     for n in 0..64 {
         all.spawn(async move {
@@ -18,12 +19,13 @@ async fn sixty_four_uploads_at_once_take_64_mib_at_most() {
             let path = format!("/bob/data/{}", BlobName::of(&content));
             let length = content.len().to_string();
             let headers = [("Content-Length", length.as_str())];
-            ask(at, "POST", &path, &headers, &content).await.status
+            send_request(at, "POST", &path, &headers, &content).await.status
         });
     }
     while let Some(done) = all.join_next().await {
         assert_eq!(done.unwrap(), 200);
     }
+
     tokio::time::sleep(Duration::from_millis(10)).await;
     let status = std::fs::read_to_string(format!("/proc/{}/status", vault.id().unwrap())).unwrap();
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();

@@ -1,7 +1,7 @@
 //! Jobs with the real restic at a place that is a folder.
 
 use crate::fixture::home;
-use crate::job::{Bob, clock, why};
+use crate::job::{Bob, clock, failure_of};
 use jiff::{SignedDuration, Timestamp};
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
@@ -45,7 +45,7 @@ impl BobsDisk {
     }
 
     fn job(&self) -> VaultJob<'_> {
-        VaultJob { address: self.server.address(), is_place: true, ..self.bob.round() }
+        VaultJob { address: self.server.address(), is_place: true, ..self.bob.job() }
     }
 
     fn files(&self) -> FrozenFiles<'_> {
@@ -62,8 +62,8 @@ impl BobsDisk {
         }
     }
 
-    async fn back_up(&self, was: &BackupRecord) -> BackupRecord {
-        let record = self.job().back_up_files(&self.files(), was, clock).await;
+    async fn back_up(&self, previous: &BackupRecord) -> BackupRecord {
+        let record = self.job().back_up_files(&self.files(), previous, clock).await;
         assert_eq!(record.failure, None, "{:?}", self.server.last_error());
         record
     }
@@ -86,125 +86,144 @@ impl BobsDisk {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_jump_of_the_clock_makes_no_backup_older() {
-    let it = BobsDisk::new().await;
-    it.bob.restic.init(&it.job().repository(None).unwrap()).await.unwrap();
+    let setup = BobsDisk::new().await;
+    setup.bob.restic.init(&setup.job().repository(None).unwrap()).await.unwrap();
+
     // Three backups, 40 hours apart, and then the clock has jumped by ten years.
     let jump_hours = 3650 * 24 - 1;
-    [80, 40, 0].into_iter().for_each(|hours| it.add_earlier(jump_hours + hours));
+    [80, 40, 0].into_iter().for_each(|hours| setup.add_earlier(jump_hours + hours));
     let keep = RetentionPolicy {
         all_days: 2,
         daily_days: 0,
         pause_max_ms: Some(2 * DAY_MS),
         ..crate::job::ONE_A_DAY
     };
+
     let mut record = BackupRecord { made: Some(clock() - 3650 * DAY_MS), ..BackupRecord::default() };
     // The second backup deletes the one that had expired before the jump.
     for _ in 0..2 {
-        record = it.job().back_up_and_tidy(&it.files(), &keep, &record, clock).await;
-        assert_eq!((&record.failure, it.stored("mail/snapshots").len()), (&None, 4));
+        record = setup.job().back_up_and_tidy(&setup.files(), &keep, &record, clock).await;
+        assert_eq!((&record.failure, setup.stored("mail/snapshots").len()), (&None, 4));
     }
-    assert_eq!(it.job().prove(&record, clock).await.failure, None);
+    assert_eq!(setup.job().prove(&record, clock).await.failure, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_deleted_where_another_home_or_a_later_generation_has_written() {
     for expected in [PlaceError::Superseded, PlaceError::Foreign] {
-        let it = BobsDisk::new().await;
+        let setup = BobsDisk::new().await;
         let stranger = Kit::generate().unwrap();
-        let record = it.back_up(&BackupRecord::default()).await;
-        assert_eq!(prepare(&it.disk, &stranger, FIRST).await, Err(PlaceError::Foreign));
+        let record = setup.back_up(&BackupRecord::default()).await;
+
+        assert_eq!(prepare(&setup.disk, &stranger, FIRST).await, Err(PlaceError::Foreign));
         if expected == PlaceError::Superseded {
-            prepare(&it.disk, &it.bob.kit, Writer { generation: 2, since: 0 }).await.unwrap();
+            prepare(&setup.disk, &setup.bob.kit, Writer { generation: 2, since: 0 }).await.unwrap();
         } else {
-            let other = it.bob.dir.path().join("other");
+            let other = setup.bob.dir.path().join("other");
             prepare(&other, &stranger, FIRST).await.unwrap();
             assert!(
                 std::process::Command::new("cp")
                     .arg("-rT")
-                    .args([&other, &it.disk])
+                    .args([&other, &setup.disk])
                     .status()
                     .unwrap()
                     .success()
             );
         }
-        assert!(it.job().forget(Forget::Everything, &[], &record, clock).await.failure.is_some());
-        assert_eq!((it.server.last_error(), it.stored("mail/snapshots").len()), (Some(expected), 1));
+
+        assert!(setup.job().forget(Forget::Everything, &[], &record, clock).await.failure.is_some());
+        assert_eq!((setup.server.last_error(), setup.stored("mail/snapshots").len()), (Some(expected), 1));
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn damage_is_found_and_repaired_and_a_swapped_disk_is_no_damage() {
-    let it = BobsDisk::new().await;
-    let record = it.back_up(&BackupRecord::default()).await;
-    for pack in it.stored("mail/data").iter().flat_map(|folder| folder.read_dir().unwrap()) {
+    let setup = BobsDisk::new().await;
+    let record = setup.back_up(&BackupRecord::default()).await;
+    for pack in setup.stored("mail/data").iter().flat_map(|folder| folder.read_dir().unwrap()) {
         let pack = pack.unwrap();
         fs::write(pack.path(), vec![0; pack.metadata().unwrap().len() as usize]).unwrap();
     }
-    let damaged = it.job().audit(&record, clock).await;
-    assert!(why(&damaged).0.contains("`thermidor backup repair mail --at alice`"), "{damaged:?}");
-    let (repaired, _) = it.job().repair(&it.files(), &damaged, clock).await;
+
+    let damaged = setup.job().audit(&record, clock).await;
+    assert!(failure_of(&damaged).0.contains("`thermidor backup repair mail --at alice`"), "{damaged:?}");
+    let (repaired, _) = setup.job().repair(&setup.files(), &damaged, clock).await;
     assert_eq!(repaired.failure, None);
 
-    fs::rename(&it.disk, it.bob.dir.path().join("drawer")).unwrap();
-    prepare(&it.disk, &Kit::generate().unwrap(), FIRST).await.unwrap();
-    assert_eq!(why(&it.job().audit(&repaired, clock).await).1, FailureEnds::ByItself);
-    assert_eq!(why(&it.job().back_up_files(&it.files(), &repaired, clock).await).1, FailureEnds::ByItself);
-    assert_eq!(it.stored("").len(), 1);
+    fs::rename(&setup.disk, setup.bob.dir.path().join("drawer")).unwrap();
+    prepare(&setup.disk, &Kit::generate().unwrap(), FIRST).await.unwrap();
+    assert_eq!(failure_of(&setup.job().audit(&repaired, clock).await).1, FailureEnds::ByItself);
+    assert_eq!(
+        failure_of(&setup.job().back_up_files(&setup.files(), &repaired, clock).await).1,
+        FailureEnds::ByItself
+    );
+    assert_eq!(setup.stored("").len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_creation_leaves_no_second_key_at_a_place_or_a_friend() {
-    let it = BobsDisk::new().await;
-    for (job, folder) in [(it.job(), it.disk.join("thermidor/mail")), (it.bob.round(), it.bob.kept())] {
-        it.bob.restic.init(&job.repository(None).unwrap()).await.unwrap();
+    let setup = BobsDisk::new().await;
+
+    for (job, folder) in
+        [(setup.job(), setup.disk.join("thermidor/mail")), (setup.bob.job(), setup.bob.kept())]
+    {
+        setup.bob.restic.init(&job.repository(None).unwrap()).await.unwrap();
         fs::remove_file(folder.join("config")).unwrap();
-        let record = job.back_up_files(&it.files(), &BackupRecord::default(), clock).await;
+        let record = job.back_up_files(&setup.files(), &BackupRecord::default(), clock).await;
         assert_eq!((record.failure, folder.join("keys").read_dir().unwrap().count()), (None, 1));
     }
+
     assert_eq!(
-        it.job().forget(Forget::Everything, &[], &BackupRecord::default(), clock).await,
+        setup.job().forget(Forget::Everything, &[], &BackupRecord::default(), clock).await,
         BackupRecord::default()
     );
     assert!(
-        ["mail/keys", "mail/snapshots", "mail.heads/locks"].iter().all(|folder| it.stored(folder).is_empty())
+        ["mail/keys", "mail/snapshots", "mail.heads/locks"]
+            .iter()
+            .all(|folder| setup.stored(folder).is_empty())
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_link_is_named_exactly_if_restic_spoils_it() {
-    let it = BobsDisk::new().await;
+    let setup = BobsDisk::new().await;
     let latin = Path::new(std::ffi::OsStr::from_bytes(b"caf\xe9"));
-    std::os::unix::fs::symlink(latin, it.bob.mail.join("volumes/link")).unwrap();
-    let snapshot = it.back_up(&BackupRecord::default()).await.snapshot.unwrap().try_into().unwrap();
+    std::os::unix::fs::symlink(latin, setup.bob.mail.join("volumes/link")).unwrap();
+    let snapshot = setup.back_up(&BackupRecord::default()).await.snapshot.unwrap().try_into().unwrap();
+
     let restore = thermidor_backup::restic::Restore {
         snapshot,
-        target: it.disk.join("back"),
+        target: setup.disk.join("back"),
         only: None,
         verify: false,
     };
-    it.bob.restic.restore(&it.job().repository(None).unwrap(), &restore).await.unwrap();
+    setup.bob.restic.restore(&setup.job().repository(None).unwrap(), &restore).await.unwrap();
+
     let is_spoiled = restore.target.join("volumes/link").read_link().unwrap() != latin;
     assert_eq!(
-        it.bob.restic.spoiled_link(&it.bob.mail).await.unwrap(),
+        setup.bob.restic.spoiled_link(&setup.bob.mail).await.unwrap(),
         is_spoiled.then(|| "volumes/link".into())
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_place_opens_with_a_damaged_claim_and_keeps_the_old_kit_as_long_as_asked() {
-    let it = BobsDisk::new().await;
+    let setup = BobsDisk::new().await;
     let new = Kit::generate().unwrap();
-    let record = it.back_up(&BackupRecord::default()).await;
-    fs::write(&it.stored("home.claims/keys")[0], "rot").unwrap();
-    assert!(VaultJob { kit: &new, ..it.job() }.add_password(&it.bob.kit).await.unwrap());
-    it.server.place().hand_over_to(&new, FIRST).await.unwrap();
-    let place = OwnPlace::open(store(&it.disk).await, std::slice::from_ref(&new)).await.unwrap();
+    let record = setup.back_up(&BackupRecord::default()).await;
+    fs::write(&setup.stored("home.claims/keys")[0], "rot").unwrap();
+
+    assert!(VaultJob { kit: &new, ..setup.job() }.add_password(&setup.bob.kit).await.unwrap());
+    setup.server.place().hand_over_to(&new, FIRST).await.unwrap();
+
+    let place = OwnPlace::open(store(&setup.disk).await, std::slice::from_ref(&new)).await.unwrap();
     let server = PlaceServer::open(place, Some(FIRST), None).await.unwrap();
-    let job = VaultJob { kit: &new, address: server.address(), ..it.job() };
-    let mut record = job.replace_kit(&it.bob.kit, &record, clock).await;
+    let job = VaultJob { kit: &new, address: server.address(), ..setup.job() };
+    let mut record = job.replace_kit(&setup.bob.kit, &record, clock).await;
+
     for (old_keys, keys) in [(true, 2), (false, 1)] {
         let keep = RetentionPolicy { old_keys, ..RetentionPolicy::default() };
-        record = job.back_up_and_tidy(&it.files(), &keep, &record, clock).await;
-        assert_eq!((&record.failure, it.stored("mail/keys").len()), (&None, keys));
+        record = job.back_up_and_tidy(&setup.files(), &keep, &record, clock).await;
+        assert_eq!((&record.failure, setup.stored("mail/keys").len()), (&None, keys));
     }
 }

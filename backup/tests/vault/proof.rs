@@ -1,8 +1,8 @@
 //! The proofs of scheduled backups, with the real restic: what they download, and what they notice.
 
-use crate::challenges::passed_on;
+use crate::challenges::spawn_relay;
 use crate::fixture::random_bytes;
-use crate::job::{Bob, NOW, ONE_A_DAY, why};
+use crate::job::{Bob, NOW, ONE_A_DAY, failure_of};
 use crate::lossy_link::LossyLink;
 use crate::repair::{flip_a_bit, packs};
 use crate::restic_process::backup;
@@ -33,31 +33,31 @@ pub fn files_at<'a>(bob: &'a Bob, hour: u64, progress: &'a watch::Sender<Progres
     }
 }
 
-pub async fn scheduled(bob: &Bob, was: &BackupRecord, hour: u64) -> BackupRecord {
+pub async fn scheduled(bob: &Bob, previous: &BackupRecord, hour: u64) -> BackupRecord {
     let progress = watch::Sender::default();
     let files = files_at(bob, hour, &progress);
-    bob.round().back_up_files(&files, was, || files.taken).await
+    bob.job().back_up_files(&files, previous, || files.taken).await
 }
 
 /// Counts the requests that begin with this text from now on.
 pub async fn count_requests(bob: &mut Bob, beginning: &'static str) -> Arc<AtomicU64> {
     let count = Arc::new(AtomicU64::new(0));
     let counter = count.clone();
-    let note = move |piece: &[u8]| {
-        counter.fetch_add(piece.starts_with(beginning.as_bytes()).into(), Ordering::SeqCst);
+    let count_request = move |chunk: &[u8]| {
+        counter.fetch_add(chunk.starts_with(beginning.as_bytes()).into(), Ordering::SeqCst);
     };
-    bob.at = passed_on(bob.at, note).await;
+    bob.at = spawn_relay(bob.at, count_request).await;
     count
 }
 
-/// Does something each time restic is about to end a backup.
+/// Calls `action` each time restic is about to end a backup.
 async fn before_snapshots(bob: &mut Bob, action: impl Fn() + Clone + Send + Sync + 'static) {
-    let watch = move |piece: &[u8]| {
-        if piece.starts_with(b"POST /bob/mail/snapshots/") {
+    let watch = move |chunk: &[u8]| {
+        if chunk.starts_with(b"POST /bob/mail/snapshots/") {
             action();
         }
     };
-    bob.at = passed_on(bob.at, watch).await;
+    bob.at = spawn_relay(bob.at, watch).await;
 }
 
 fn index_files(bob: &Bob) -> Vec<PathBuf> {
@@ -70,7 +70,7 @@ async fn store_unsigned(bob: &Bob, content: &[u8]) -> [PathBuf; 2] {
     let folder = bob.dir.path().join("other");
     std::fs::create_dir(&folder).unwrap();
     std::fs::write(folder.join("file"), content).unwrap();
-    backup(&bob.restic, &bob.round().repository(None).unwrap(), &folder).await.unwrap();
+    backup(&bob.restic, &bob.job().repository(None).unwrap(), &folder).await.unwrap();
 
     let index = index_files(bob).into_iter().find(|file| !earlier.contains(file)).unwrap();
     [index, packs(bob).pop().unwrap()]
@@ -96,6 +96,7 @@ async fn the_proof_of_one_new_message_costs_the_same_after_one_backup_and_after_
         assert_eq!((&record.failure, record.proven), (&None, Some(MIDNIGHT + hour * HOUR)));
         received.push(link.sent() - before);
     }
+
     println!("{received:?} bytes, and {pack_lists:?} lists of the packs");
     // Only the lists grow.
     assert!(received[0] > 50_000 && received[9] < received[0] + 20_000, "{received:?}");
@@ -104,7 +105,7 @@ async fn the_proof_of_one_new_message_costs_the_same_after_one_backup_and_after_
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_routine_proof_notices_that_the_new_backup_relies_on_what_has_just_been_deleted() {
-    for (lost, words) in [(0, "no index has blob"), (1, "is missing or too short")] {
+    for (lost, message) in [(0, "no index has blob"), (1, "is missing or too short")] {
         let mut bob = Bob::new().await;
         let first = scheduled(&bob, &BackupRecord::default(), 1).await;
         let content = random_bytes(40, 300_000);
@@ -113,7 +114,7 @@ async fn a_routine_proof_notices_that_the_new_backup_relies_on_what_has_just_bee
 
         std::fs::write(bob.mail.join("volumes/mail/marie/cur/new"), content).unwrap();
         let second = scheduled(&bob, &first, 2).await;
-        assert!(why(&second).0.contains(words), "{second:?}");
+        assert!(failure_of(&second).0.contains(message), "{second:?}");
         assert_eq!(second.proven, first.proven);
     }
 }
@@ -128,7 +129,7 @@ async fn a_routine_proof_reads_the_new_packs_back() {
 
     std::fs::write(bob.mail.join("volumes/mail/marie/cur/new"), content).unwrap();
     let second = scheduled(&bob, &first, 2).await;
-    assert!(why(&second).0.contains("backup repair mail --at alice"), "{second:?}");
+    assert!(failure_of(&second).0.contains("backup repair mail --at alice"), "{second:?}");
     assert_eq!((second.proven, second.challenges.unwrap().doubtful.len()), (first.proven, 1));
 }
 
@@ -137,17 +138,18 @@ async fn older_packs_are_read_by_the_first_backup_of_a_day_and_before_a_prune() 
     let bob = Bob::new().await;
     let first = scheduled(&bob, &BackupRecord::default(), 1).await;
     flip_a_bit(packs(&bob).last().unwrap());
+
     let routine = scheduled(&bob, &first, 2).await;
     assert_eq!(routine.failure, None);
 
     let progress = watch::Sender::default();
     let files = files_at(&bob, 3, &progress);
-    let untidy = bob.round().back_up_and_tidy(&files, &ONE_A_DAY, &routine, || files.taken).await;
-    assert!(why(&untidy).0.contains("backup repair mail --at alice"), "{untidy:?}");
+    let untidy = bob.job().back_up_and_tidy(&files, &ONE_A_DAY, &routine, || files.taken).await;
+    assert!(failure_of(&untidy).0.contains("backup repair mail --at alice"), "{untidy:?}");
     assert_eq!((untidy.proven, untidy.tidied), (routine.proven, None));
 
     let next_day = scheduled(&bob, &BackupRecord { head: untidy.head, ..routine }, 24).await;
-    assert!(why(&next_day).0.contains("backup repair mail --at alice"), "{next_day:?}");
+    assert!(failure_of(&next_day).0.contains("backup repair mail --at alice"), "{next_day:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -160,7 +162,7 @@ async fn a_routine_proof_notices_that_an_older_index_file_has_become_short() {
     std::fs::File::options().write(true).open(index).unwrap().set_len(100).unwrap();
 
     let third = scheduled(&bob, &second, 3).await;
-    assert!(why(&third).0.contains("backup repair mail --at alice"), "{third:?}");
+    assert!(failure_of(&third).0.contains("backup repair mail --at alice"), "{third:?}");
     assert_eq!(third.proven, second.proven);
 }
 
@@ -188,5 +190,5 @@ async fn the_first_backup_of_a_week_checks_the_structure_of_all_others() {
     let same_week = scheduled(&bob, &first, 7 * 24 - 1).await;
     assert_eq!(same_week.failure, None);
     let next_week = scheduled(&bob, &same_week, 7 * 24).await;
-    assert!(why(&next_week).0.contains("backup repair mail --at alice"), "{next_week:?}");
+    assert!(failure_of(&next_week).0.contains("backup repair mail --at alice"), "{next_week:?}");
 }

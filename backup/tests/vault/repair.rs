@@ -1,7 +1,7 @@
 //! Repairs of a repository whose vault has damaged or lost something, with the real restic.
 
 use crate::fixture::random_bytes;
-use crate::job::{Bob, clock, why};
+use crate::job::{Bob, clock, failure_of};
 use std::path::{Path, PathBuf};
 use thermidor_backup::job::{FrozenFiles, Repaired};
 use thermidor_backup::restic::{Restore, RetentionPolicy, Snapshot};
@@ -10,7 +10,7 @@ use thermidor_model::backup::BackupRecord;
 use thermidor_model::kept_backups::Cutoff;
 use tokio::sync::watch;
 
-pub async fn repair(bob: &Bob, was: &BackupRecord) -> (BackupRecord, Repaired) {
+pub async fn repair(bob: &Bob, previous: &BackupRecord) -> (BackupRecord, Repaired) {
     let files = FrozenFiles {
         dir: &bob.mail,
         taken: clock(),
@@ -22,10 +22,10 @@ pub async fn repair(bob: &Bob, was: &BackupRecord) -> (BackupRecord, Repaired) {
         images: &[],
         exclude: &[],
     };
-    bob.round().repair(&files, was, clock).await
+    bob.job().repair(&files, previous, clock).await
 }
 
-/// The smallest first.
+/// Returns the packs in alice's vault, the smallest first.
 pub fn packs(bob: &Bob) -> Vec<PathBuf> {
     let entries = |dir: PathBuf| std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let mut all: Vec<_> = entries(bob.kept().join("data")).flat_map(entries).collect();
@@ -43,14 +43,14 @@ pub fn flip_a_bit(file: &Path) {
 async fn restored(bob: &Bob, snapshot: &Snapshot) -> PathBuf {
     let target = bob.dir.path().join(snapshot.id.as_str());
     let restore = Restore { snapshot: snapshot.id.clone(), target: target.clone(), only: None, verify: true };
-    bob.restic.restore(&bob.round().repository(None).unwrap(), &restore).await.unwrap();
+    bob.restic.restore(&bob.job().repository(None).unwrap(), &restore).await.unwrap();
     target.join("volumes/mail")
 }
 
 /// Whether a restore by the home finds that something of a snapshot is damaged.
 async fn is_found_damaged(bob: &Bob, snapshot: &Snapshot) -> bool {
     let cache = bob.dir.path().join("reader");
-    let reader = bob.restic.open(&bob.round().repository(None).unwrap(), &cache).await.unwrap();
+    let reader = bob.restic.open(&bob.job().repository(None).unwrap(), &cache).await.unwrap();
     let all = Selection { trees: vec![snapshot.tree.unwrap()], path: String::new(), present: None };
     Contents::new(reader).needed_space(&all).await.unwrap().is_damaged
 }
@@ -69,25 +69,27 @@ async fn a_rotten_bit_costs_one_file_and_neither_its_pack_nor_its_backup() {
 
     // The packs with the messages, which the service still has, and with the drafts, which it has not.
     packs(&bob).iter().rev().take(2).for_each(|pack| flip_a_bit(pack));
-    let damaged = bob.round().prove(&second, clock).await;
-    assert!(why(&damaged).0.contains("`thermidor backup repair mail --at alice`"), "{damaged:?}");
+    let damaged = bob.job().prove(&second, clock).await;
+    assert!(failure_of(&damaged).0.contains("`thermidor backup repair mail --at alice`"), "{damaged:?}");
     assert_eq!(
         damaged.challenges.as_ref().unwrap().doubtful.len(),
         2,
         "a luckier proof does not end the failure"
     );
+
     let (record, repaired) = repair(&bob, &damaged).await;
     assert!(record.failure.is_none() && record.proven > second.proven, "{record:?}");
     assert_eq!(repaired, Repaired { damaged_files: 2, lost_snapshots: vec![] });
 
     // What is left outlasts the next deletion of old data, although it has not been signed by a backup.
     let keep = RetentionPolicy { all_days: 1, ..RetentionPolicy::default() };
-    let record = bob.round().delete_old_snapshots(&keep, &record, clock).await;
-    assert_eq!(bob.round().prove(&record, clock).await.failure, None);
-    let left = bob.restic.snapshots(&bob.round().repository(None).unwrap()).await.unwrap();
+    let record = bob.job().delete_old_snapshots(&keep, &record, clock).await;
+    assert_eq!(bob.job().prove(&record, clock).await.failure, None);
+
+    let left = bob.restic.snapshots(&bob.job().repository(None).unwrap()).await.unwrap();
     let [healed, salvaged, _new] = &left[..] else { panic!("{left:?}") };
     let signed =
-        bob.round().kept_before(Cutoff::Time(salvaged.time.as_millisecond() as u64 + 1), &record).await;
+        bob.job().kept_before(Cutoff::Time(salvaged.time.as_millisecond() as u64 + 1), &record).await;
     assert_eq!(signed.unwrap(), [salvaged.clone(), healed.clone()]);
 
     let message = |volume: &Path| std::fs::read(volume.join("marie/cur/1")).unwrap();
@@ -118,6 +120,7 @@ async fn a_lost_folder_costs_nothing_beside_it_also_in_a_second_repair() {
         record = bob.back_up(&record, clock()).await;
         packs_of_folder.push(Vec::from_iter(packs(&bob).into_iter().filter(|pack| !before.contains(pack))));
     }
+
     for folder in ["letters", "photos", "taxes"] {
         std::fs::remove_dir_all(volume.join(folder)).unwrap();
     }
@@ -126,11 +129,12 @@ async fn a_lost_folder_costs_nothing_beside_it_also_in_a_second_repair() {
     std::fs::remove_file(&packs_of_folder[1][0]).unwrap();
     let (record, repaired) = repair(&bob, &record).await;
     assert_eq!((&record.failure, repaired.lost_snapshots.len()), (&None, 1));
+
     std::fs::remove_file(packs_of_folder[0].last().unwrap()).unwrap();
     let (record, repaired) = repair(&bob, &record).await;
     assert_eq!((&record.failure, repaired.lost_snapshots.len()), (&None, 0));
 
-    let damaged = bob.round().damaged_snapshots().await.unwrap();
+    let damaged = bob.job().damaged_snapshots().await.unwrap();
     let [_first, third] = &damaged[..] else { panic!("{damaged:?}") };
     let volume = restored(&bob, third).await;
     assert_eq!(std::fs::read(volume.join("taxes/one")).unwrap(), random_bytes(62, 200_000));
@@ -141,12 +145,14 @@ async fn a_lost_folder_costs_nothing_beside_it_also_in_a_second_repair() {
 async fn backups_go_on_after_lost_trees_a_rotten_index_and_a_rotten_snapshot() {
     let bob = Bob::new().await;
     let first = bob.back_up(&BackupRecord::default(), clock()).await;
+
     std::fs::remove_file(&packs(&bob)[0]).unwrap();
     for kind in ["index", "snapshots"] {
         flip_a_bit(&std::fs::read_dir(bob.kept().join(kind)).unwrap().next().unwrap().unwrap().path());
     }
     let lost = bob.back_up(&first, clock()).await;
-    assert!(why(&lost).0.contains("`thermidor backup repair mail --at alice`"), "{lost:?}");
+    assert!(failure_of(&lost).0.contains("`thermidor backup repair mail --at alice`"), "{lost:?}");
+
     let (record, repaired) = repair(&bob, &lost).await;
     assert_eq!(
         (&record.failure, repaired),

@@ -1,6 +1,6 @@
 //! The real restic against a vault: backup and restore, a refused deletion, a server killed in the middle, a quota.
 
-use crate::fixture::{PATIENCE, VaultFixture, accept, home, random_bytes, terms};
+use crate::fixture::{TIMEOUT, VaultFixture, accept, home, random_bytes, terms};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use tokio::process::{Child, Command};
 
 const ROLE: &str = "THERMIDOR_VAULT_TEST";
 /// A backup of a few tens of megabytes takes seconds.
-const LONG: Duration = Duration::from_secs(180);
+const RESTIC_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Arguments of a process under test.
 #[derive(Serialize, Deserialize)]
@@ -26,31 +26,32 @@ pub struct ServerSettings {
 #[test]
 #[ignore = "other tests start it as a process"]
 fn a_vault_as_a_process_of_its_own() {
-    let Ok(orders) = std::env::var(ROLE) else { return };
-    let orders: ServerSettings = serde_json::from_str(&orders).unwrap();
+    let Ok(settings) = std::env::var(ROLE) else { return };
+    let settings: ServerSettings = serde_json::from_str(&settings).unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
-        let vault = Vault::open(&orders.root, VaultSettings::new(home("alice"))).unwrap();
+        let vault = Vault::open(&settings.root, VaultSettings::new(home("alice"))).unwrap();
         let mut terms = terms();
-        terms.hours.up = Some(orders.up);
+        terms.hours.up = Some(settings.up);
         vault.lend(&home("bob"), terms).unwrap();
-        let listener = tokio::net::TcpListener::bind(orders.at).await.unwrap();
+        let listener = tokio::net::TcpListener::bind(settings.at).await.unwrap();
         accept(listener, vault, Caller::Proved(home("bob"))).await;
     });
 }
 
 /// Starts that process and waits until it serves.
-pub async fn start(orders: &ServerSettings) -> Child {
+pub async fn start(settings: &ServerSettings) -> Child {
     let child = Command::new(std::env::current_exe().unwrap())
         .args(["--ignored", "--exact", "restic::a_vault_as_a_process_of_its_own", "--nocapture"])
-        .env(ROLE, serde_json::to_string(orders).unwrap())
+        .env(ROLE, serde_json::to_string(settings).unwrap())
         .stdout(Stdio::null())
         .kill_on_drop(true)
         .spawn()
         .unwrap();
+
     let begun = Instant::now();
-    while tokio::net::TcpStream::connect(orders.at).await.is_err() {
-        assert!(begun.elapsed() < PATIENCE, "the vault does not start");
+    while tokio::net::TcpStream::connect(settings.at).await.is_err() {
+        assert!(begun.elapsed() < TIMEOUT, "the vault does not start");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     child
@@ -74,7 +75,7 @@ pub fn restic(dir: &Path, at: SocketAddr, below: &str, args: &[&str]) -> Command
 }
 
 pub async fn run(mut command: Command) -> Output {
-    tokio::time::timeout(LONG, command.output()).await.expect("restic does not end").unwrap()
+    tokio::time::timeout(RESTIC_TIMEOUT, command.output()).await.expect("restic does not end").unwrap()
 }
 
 pub async fn run_successfully(command: Command) -> String {
@@ -116,39 +117,43 @@ pub fn restored(to: &Path, folder: &Path) -> PathBuf {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn init_backup_check_restore_and_a_refused_prune() {
-    let stage = VaultFixture::new().await;
+    let fixture = VaultFixture::new().await;
     let dir = tempfile::tempdir().unwrap();
     let mail = mail(dir.path(), 12);
-    let to = |args: &[&str]| restic(dir.path(), stage.at, "mail/", args);
+    let to = |args: &[&str]| restic(dir.path(), fixture.at, "mail/", args);
+
     run_successfully(to(&["init"])).await;
     let again = run(to(&["init"])).await;
     assert!(!again.status.success(), "a repository was created twice");
+
     run_successfully(to(&["backup", mail.to_str().unwrap()])).await;
     std::fs::write(mail.join("cur/new"), random_bytes(99, 1 << 20)).unwrap();
     run_successfully(to(&["backup", mail.to_str().unwrap()])).await;
     run_successfully(to(&["check", "--read-data"])).await;
+
     let out = dir.path().join("out");
     run_successfully(to(&["restore", "latest", "--target", out.to_str().unwrap()])).await;
     assert_same_files(&mail, &restored(&out, &mail));
 
     // The folder has restic's own layout, so it can be read without a server.
-    let local = stage.folder("repo/mail");
+    let local = fixture.folder("repo/mail");
     let mut beside = to(&["check", "--no-lock"]);
     beside.env("RESTIC_REPOSITORY", &local).env_remove("RESTIC_REPOSITORY_FILE");
     run_successfully(beside).await;
 
     // restic repeats a refused deletion for a long time: it is stopped once it has reported the refusal.
-    let before = stage.vault.usage(&home("bob")).unwrap();
+    let before = fixture.vault.usage(&home("bob")).unwrap();
     let mut prune = to(&["forget", "--keep-last", "1", "--prune"]);
     prune.stdout(Stdio::null()).stderr(Stdio::piped());
     let mut prune = prune.spawn().unwrap();
     wait_for_output(&mut prune, "403").await;
     prune.kill().await.unwrap();
+
     run_successfully(to(&["unlock"])).await;
     let snapshots: Vec<serde_json::Value> =
         serde_json::from_str(&run_successfully(to(&["snapshots", "--json"])).await).unwrap();
     assert_eq!(snapshots.len(), 2);
-    assert_eq!(stage.vault.usage(&home("bob")).unwrap().used, before.used);
+    assert_eq!(fixture.vault.usage(&home("bob")).unwrap().used, before.used);
     run_successfully(to(&["check", "--read-data"])).await;
 }
 
@@ -157,15 +162,17 @@ async fn wait_for_output(child: &mut Child, what: &str) {
     use tokio::io::AsyncReadExt;
     let mut errors = child.stderr.take().unwrap();
     let mut all = String::new();
+
     let listen = async {
-        let mut piece = [0; 4096];
+        let mut chunk = [0; 4096];
         while !all.contains(what) {
-            let count = errors.read(&mut piece).await.unwrap();
+            let count = errors.read(&mut chunk).await.unwrap();
             assert_ne!(count, 0, "it ended without {what}: {all}");
-            all += &String::from_utf8_lossy(&piece[..count]);
+            all += &String::from_utf8_lossy(&chunk[..count]);
         }
     };
-    tokio::time::timeout(PATIENCE, listen).await.unwrap_or_else(|_| panic!("it never says {what}"));
+
+    tokio::time::timeout(TIMEOUT, listen).await.unwrap_or_else(|_| panic!("it never says {what}"));
     // The program must not block because nobody reads the rest.
     tokio::spawn(async move { tokio::io::copy(&mut errors, &mut tokio::io::sink()).await });
 }
@@ -180,36 +187,43 @@ async fn a_backup_continues_after_the_vault_was_killed() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("vault");
     let at = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let mut orders = ServerSettings { root: root.clone(), at, up: 8 << 20 };
-    let mut vault = start(&orders).await;
+    let mut settings = ServerSettings { root: root.clone(), at, up: 8 << 20 };
+    let mut vault = start(&settings).await;
     let mail = mail(dir.path(), 60);
     let to = |args: &[&str]| restic(dir.path(), at, "", args);
+
     run_successfully(to(&["init"])).await;
     let mut backup = to(&["backup", mail.to_str().unwrap()]);
     backup.stdout(Stdio::null()).stderr(Stdio::piped());
     let mut backup = backup.spawn().unwrap();
+
+    // The vault is killed twice in the middle of an upload.
     let tmp = root.join("friends/bob/tmp");
     let begun = Instant::now();
-    let half =
+    let largest_upload =
         || std::fs::read_dir(&tmp).unwrap().filter_map(|e| e.ok()?.metadata().ok()).map(|m| m.len()).max();
     let mut hits = 0;
     for _ in 0..2 {
-        while half() < Some(1 << 20) {
-            assert!(begun.elapsed() < LONG, "no backup is under way");
+        while largest_upload() < Some(1 << 20) {
+            assert!(begun.elapsed() < RESTIC_TIMEOUT, "no backup is under way");
             assert!(backup.try_wait().unwrap().is_none(), "the backup is already done");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         vault.kill().await.unwrap();
-        hits += usize::from(half().is_some());
-        vault = start(&orders).await;
+        hits += usize::from(largest_upload().is_some());
+        vault = start(&settings).await;
     }
     assert_ne!(hits, 0, "the kill hit no upload");
-    orders.up = 1 << 30;
-    let done =
-        tokio::time::timeout(LONG, backup.wait_with_output()).await.expect("it does not continue").unwrap();
+
+    settings.up = 1 << 30;
+    let done = tokio::time::timeout(RESTIC_TIMEOUT, backup.wait_with_output())
+        .await
+        .expect("it does not continue")
+        .unwrap();
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
+
     vault.kill().await.unwrap();
-    let mut vault = start(&orders).await;
+    let mut vault = start(&settings).await;
     assert_eq!(std::fs::read_dir(&tmp).unwrap().count(), 0);
     run_successfully(to(&["check", "--read-data"])).await;
 
@@ -220,9 +234,11 @@ async fn a_backup_continues_after_the_vault_was_killed() {
     while packs(&root) == before && second.try_wait().unwrap().is_none() {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
+
     second.kill().await.unwrap();
     vault.kill().await.unwrap();
-    let _vault = start(&orders).await;
+    let _vault = start(&settings).await;
+
     run_successfully(to(&["unlock"])).await;
     run_successfully(to(&["backup", mail.to_str().unwrap()])).await;
     run_successfully(to(&["check", "--read-data"])).await;
@@ -235,12 +251,13 @@ async fn a_backup_continues_after_the_vault_was_killed() {
 async fn a_quota_reached_in_the_middle_of_a_backup() {
     let mut small = terms();
     small.quota = 20 << 20;
-    let stage = VaultFixture::with(small, |_| {}).await;
+    let fixture = VaultFixture::with(small, |_| {}).await;
     let dir = tempfile::tempdir().unwrap();
     let mail = mail(dir.path(), 4);
-    let to = |args: &[&str]| restic(dir.path(), stage.at, "", args);
+    let to = |args: &[&str]| restic(dir.path(), fixture.at, "", args);
     run_successfully(to(&["init"])).await;
     run_successfully(to(&["backup", mail.to_str().unwrap()])).await;
+
     for n in 100..140 {
         std::fs::write(mail.join(format!("cur/{n}")), random_bytes(n, 1 << 20)).unwrap();
     }
@@ -248,19 +265,23 @@ async fn a_quota_reached_in_the_middle_of_a_backup() {
     backup.stdout(Stdio::null()).stderr(Stdio::piped());
     let mut backup = backup.spawn().unwrap();
     wait_for_output(&mut backup, "507").await;
-    assert!(stage.vault.usage(&home("bob")).unwrap().used <= 20 << 20);
+    assert!(fixture.vault.usage(&home("bob")).unwrap().used <= 20 << 20);
+
     // Existing snapshots can be restored meanwhile, with locks.
     let out = dir.path().join("out");
     run_successfully(to(&["restore", "latest", "--target", out.to_str().unwrap()])).await;
     assert_eq!(std::fs::read_dir(restored(&out, &mail).join("cur")).unwrap().count(), 4);
+
     // The quota is raised: the waiting backup continues automatically.
-    stage.vault.lend(&home("bob"), terms()).unwrap();
-    let done = tokio::time::timeout(LONG, backup.wait()).await.expect("it does not continue").unwrap();
+    fixture.vault.lend(&home("bob"), terms()).unwrap();
+    let done =
+        tokio::time::timeout(RESTIC_TIMEOUT, backup.wait()).await.expect("it does not continue").unwrap();
     if !done.success() {
         // Later versions than 0.18.0 give up at once.
         assert!(crate::restic_process::restic(dir.path()).await.version() >= (0, 18));
         run_successfully(to(&["backup", mail.to_str().unwrap()])).await;
     }
+
     run_successfully(to(&["check", "--read-data"])).await;
-    stage.assert_no_temporary_files().await;
+    fixture.assert_no_temporary_files().await;
 }

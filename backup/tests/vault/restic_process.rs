@@ -1,7 +1,7 @@
 //! restic as a supervised process: the real one with a connection that fails, and programs that behave worse than
 //! restic would.
 
-use crate::fixture::{PATIENCE, VaultFixture, home, random_bytes, terms};
+use crate::fixture::{TIMEOUT, VaultFixture, home, random_bytes, terms};
 use crate::lossy_link::LossyLink;
 use crate::restic::mail;
 use base64::Engine;
@@ -21,11 +21,11 @@ use tokio::sync::watch;
 
 pub const KEY: &str = "words of bob's own";
 
-/// How long a run may take that should end by a limit of a few seconds. The limits of `settings` are longer.
-const HANG: Duration = Duration::from_secs(55);
+/// The timeout for a run that a limit of a few seconds should end. The limits of `settings` are longer.
+const RUN_TIMEOUT: Duration = Duration::from_secs(55);
 
-async fn ends<T>(run: impl Future<Output = T>) -> T {
-    tokio::time::timeout(HANG, run).await.expect("restic was not ended")
+async fn within_timeout<T>(run: impl Future<Output = T>) -> T {
+    tokio::time::timeout(RUN_TIMEOUT, run).await.expect("restic was not ended")
 }
 
 pub fn repository(at: SocketAddr) -> Repository {
@@ -72,25 +72,27 @@ fn restore(snapshot: &SnapshotId, target: &Path) -> Restore {
 }
 
 /// Every file, folder and link below a path: permissions, owner, time and content.
-fn below(dir: &Path) -> Vec<(PathBuf, u32, u32, i64, Vec<u8>)> {
+fn entries_below(dir: &Path) -> Vec<(PathBuf, u32, u32, i64, Vec<u8>)> {
     let mut all = Vec::new();
     let mut folders = vec![dir.to_owned()];
     while let Some(folder) = folders.pop() {
         for entry in std::fs::read_dir(&folder).unwrap() {
             let path = entry.unwrap().path();
-            let about = path.symlink_metadata().unwrap();
-            let content = if about.is_symlink() {
+            let metadata = path.symlink_metadata().unwrap();
+            let content = if metadata.is_symlink() {
                 std::fs::read_link(&path).unwrap().into_os_string().into_encoded_bytes()
-            } else if about.is_dir() {
+            } else if metadata.is_dir() {
                 folders.push(path.clone());
                 Vec::new()
             } else {
                 std::fs::read(&path).unwrap()
             };
+
             let name = path.strip_prefix(dir).unwrap().to_owned();
-            all.push((name, about.mode(), about.uid(), about.mtime(), content));
+            all.push((name, metadata.mode(), metadata.uid(), metadata.mtime(), content));
         }
     }
+
     all.sort();
     all
 }
@@ -106,24 +108,24 @@ pub fn processes(dir: &Path) -> Vec<u32> {
     .collect()
 }
 
-pub async fn until(what: &str, mut is: impl FnMut() -> bool) {
+pub async fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let begun = Instant::now();
-    while !is() {
-        assert!(begun.elapsed() < PATIENCE, "{what}: never");
+    while !condition() {
+        assert!(begun.elapsed() < TIMEOUT, "{what}: never");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
-fn blame(done: Result<impl std::fmt::Debug, ResticError>) -> String {
+fn error_text(done: Result<impl std::fmt::Debug, ResticError>) -> String {
     done.expect_err("it went well").to_string()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_files_equal_the_backed_up_ones() {
-    let stage = VaultFixture::new().await;
+    let fixture = VaultFixture::new().await;
     let dir = tempfile::tempdir().unwrap();
     let restic = restic(dir.path()).await;
-    let bobs = repository(stage.at);
+    let bobs = repository(fixture.at);
     let mail = mail(dir.path(), 8);
     std::fs::create_dir(mail.join("[odd] *")).unwrap();
     std::fs::write(mail.join("[odd] */a?b\\c"), "odd").unwrap();
@@ -136,6 +138,7 @@ async fn restored_files_equal_the_backed_up_ones() {
     restic.init(&bobs).await.unwrap();
     assert!(matches!(restic.init(&bobs).await, Err(ResticError::Exists)));
     assert_eq!(restic.snapshots(&bobs).await.unwrap(), []);
+
     let progress = watch::Sender::new(Progress::default());
     let made = restic.backup(&bobs, &source(&mail), &progress).await.unwrap();
     assert!(made.bytes > 8 << 20 && made.added > 8 << 20, "{made:?}");
@@ -147,12 +150,14 @@ async fn restored_files_equal_the_backed_up_ones() {
 
     let out = dir.path().join("out");
     restic.restore(&bobs, &restore(&snapshots[0].id, &out)).await.unwrap();
-    assert!(below(&out) == below(&mail), "restored files differ");
+    assert!(entries_below(&out) == entries_below(&mail), "restored files differ");
+
     let some = dir.path().join("some");
     let only = Restore { only: Some("[odd] */a?b\\c".into()), ..restore(&made.snapshot, &some) };
     restic.restore(&bobs, &only).await.unwrap();
     assert_eq!(std::fs::read_to_string(some.join("[odd] */a?b\\c")).unwrap(), "odd");
     assert!(!some.join("cur/1").exists() && !some.join("o").exists());
+
     let none = restore(&SnapshotId::new("0123456789").unwrap(), &some);
     assert!(matches!(restic.restore(&bobs, &none).await, Err(ResticError::NoSnapshot)));
     let orphan = Source { parent: SnapshotId::new(&"c".repeat(64)), ..source(&mail) };
@@ -165,53 +170,57 @@ async fn restored_files_equal_the_backed_up_ones() {
     let again = restic.backup(&bobs, &second, &progress).await.unwrap();
     assert!(again.bytes == made.bytes && again.added < 100_000, "{again:?}");
 
-    // The view before the second one.
-    stage.advance_clock(Duration::from_secs(3600));
+    // A view from before the next backup does not show it, and is read-only.
+    fixture.advance_clock(Duration::from_secs(3600));
     std::fs::write(moved.join("later"), "x").unwrap();
     backup(&restic, &bobs, &moved).await.unwrap();
     let mut past = bobs.clone();
     past.as_of = Some(crate::fixture::START_MS / 1000 + 60);
     assert_eq!(restic.snapshots(&past).await.unwrap().len(), 2);
     assert_eq!(restic.snapshots(&bobs).await.unwrap().len(), 3);
-    let why = blame(backup(&restic, &past, &moved).await);
-    assert!(why.contains("refuses"), "{why}");
-    stage.assert_no_temporary_files().await;
+    let reason = error_text(backup(&restic, &past, &moved).await);
+    assert!(reason.contains("refuses"), "{reason}");
+    fixture.assert_no_temporary_files().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restic_errors_are_explained() {
-    let stage = VaultFixture::new().await;
+    let fixture = VaultFixture::new().await;
     let dir = tempfile::tempdir().unwrap();
     let restic = restic(dir.path()).await;
-    let bobs = repository(stage.at);
+    let bobs = repository(fixture.at);
     let mail = mail(dir.path(), 1);
+
     let other = Repository { home: home("carol"), ..bobs.clone() };
     assert!(matches!(restic.init(&other).await, Err(ResticError::Credentials)));
     restic.init(&bobs).await.unwrap();
     backup(&restic, &bobs, &mail).await.unwrap();
+
     let other = Repository { key: Secret::new("another kit"), ..bobs.clone() };
-    let why = blame(restic.snapshots(&other).await);
-    assert!(why.contains("another password"), "{why}");
+    let reason = error_text(restic.snapshots(&other).await);
+    assert!(reason.contains("another password"), "{reason}");
     let other = Repository { home: home("carol"), ..bobs.clone() };
-    let why = blame(restic.snapshots(&other).await);
-    assert!(why.contains("credentials"), "{why}");
+    let reason = error_text(restic.snapshots(&other).await);
+    assert!(reason.contains("credentials"), "{reason}");
+
     let nobody = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let why = blame(restic.snapshots(&repository(nobody)).await);
-    assert!(why.contains("can't be reached") && why.contains("connection refused"), "{why}");
+    let reason = error_text(restic.snapshots(&repository(nobody)).await);
+    assert!(reason.contains("can't be reached") && reason.contains("connection refused"), "{reason}");
 
     // The content of a pack has changed on the vault's disk.
-    let data = stage.folder("repo/mail/data");
+    let data = fixture.folder("repo/mail/data");
     let packs = std::fs::read_dir(data).unwrap().flat_map(|d| std::fs::read_dir(d.unwrap().path()).unwrap());
     let pack = packs.map(|e| e.unwrap().path()).max_by_key(|p| p.metadata().unwrap().len()).unwrap();
     let mut content = std::fs::read(&pack).unwrap();
     content[1000] ^= 1;
     std::fs::write(&pack, content).unwrap();
+
     assert!(matches!(restic.check(&bobs, 0).await, Ok(())));
-    let why = blame(restic.check(&bobs, 100).await);
-    assert!(why.contains("damaged") && why.to_lowercase().contains("pack"), "{why}");
+    let reason = error_text(restic.check(&bobs, 100).await);
+    assert!(reason.contains("damaged") && reason.to_lowercase().contains("pack"), "{reason}");
     std::fs::remove_file(&pack).unwrap();
-    let why = blame(restic.check(&bobs, 0).await);
-    assert!(why.contains("damaged") && why.to_lowercase().contains("pack"), "{why}");
+    let reason = error_text(restic.check(&bobs, 0).await);
+    assert!(reason.contains("damaged") && reason.to_lowercase().contains("pack"), "{reason}");
 
     let mut absent = settings(dir.path());
     absent.program = "no-such-restic".into();
@@ -222,33 +231,36 @@ async fn restic_errors_are_explained() {
 async fn a_full_vault_ends_a_backup_at_once() {
     let mut small = terms();
     small.quota = 10 << 20;
-    let stage = VaultFixture::with(small, |_| {}).await;
+    let fixture = VaultFixture::with(small, |_| {}).await;
     let dir = tempfile::tempdir().unwrap();
     let restic = restic(dir.path()).await;
-    let bobs = repository(stage.at);
+    let bobs = repository(fixture.at);
     let mail = mail(dir.path(), 40);
     restic.init(&bobs).await.unwrap();
-    let done = ends(backup(&restic, &bobs, &mail)).await;
+
+    let done = within_timeout(backup(&restic, &bobs, &mail)).await;
     assert!(matches!(done, Err(ResticError::NoRoom)), "{done:?}");
     until("restic ends", || processes(dir.path()).is_empty()).await;
+
     // It removed its lock. With more space the next one succeeds.
-    assert_eq!(std::fs::read_dir(stage.folder("repo/mail/locks")).unwrap().count(), 0);
-    stage.vault.lend(&home("bob"), terms()).unwrap();
+    assert_eq!(std::fs::read_dir(fixture.folder("repo/mail/locks")).unwrap().count(), 0);
+    fixture.vault.lend(&home("bob"), terms()).unwrap();
     backup(&restic, &bobs, &mail).await.unwrap();
     restic.check(&bobs, 0).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_vault_outside_of_its_hours_reports_that() {
-    let stage = VaultFixture::new().await;
+    let fixture = VaultFixture::new().await;
     let dir = tempfile::tempdir().unwrap();
     let restic = restic(dir.path()).await;
-    let bobs = repository(stage.at);
+    let bobs = repository(fixture.at);
     let mail = mail(dir.path(), 1);
     restic.init(&bobs).await.unwrap();
+
     let mut quiet = terms();
     quiet.hours.windows = vec![thermidor_backup::vault::Window { from: 0, to: 1 }];
-    stage.vault.lend(&home("bob"), quiet).unwrap();
+    fixture.vault.lend(&home("bob"), quiet).unwrap();
     let done = backup(&restic, &bobs, &mail).await;
     assert!(matches!(done, Err(ResticError::NotNow)), "{done:?}");
     assert_eq!(restic.snapshots(&bobs).await.unwrap(), []);
@@ -256,37 +268,40 @@ async fn a_vault_outside_of_its_hours_reports_that() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_survives_a_broken_connection() {
-    let stage = VaultFixture::new().await;
-    let cable = LossyLink::to(stage.at).await;
+    let fixture = VaultFixture::new().await;
+    let link = LossyLink::to(fixture.at).await;
     let dir = tempfile::tempdir().unwrap();
     let restic = restic(dir.path()).await;
-    let bobs = repository(cable.at);
+    let bobs = repository(link.at);
     let mail = mail(dir.path(), 30);
     restic.init(&bobs).await.unwrap();
-    cable.fail_after(5 << 20, true);
-    let (work, fixed) = tokio::join!(backup(&restic, &bobs, &mail), async {
-        until("the cut", || cable.hits() > 2).await;
-        cable.repair();
-        cable.sent()
+
+    link.fail_after(5 << 20, true);
+    let (work, sent_at_repair) = tokio::join!(backup(&restic, &bobs, &mail), async {
+        until("the cut", || link.hits() > 2).await;
+        link.repair();
+        link.sent()
     });
     let made = work.unwrap();
-    assert!(fixed < 30 << 20, "it was cut after the end");
+    assert!(sent_at_repair < 30 << 20, "it was cut after the end");
+
     restic.check(&bobs, 100).await.unwrap();
     let out = dir.path().join("out");
     restic.restore(&bobs, &restore(&made.snapshot, &out)).await.unwrap();
-    assert!(below(&out) == below(&mail), "restored files differ");
-    stage.assert_no_temporary_files().await;
+    assert!(entries_below(&out) == entries_below(&mail), "restored files differ");
+    fixture.assert_no_temporary_files().await;
 
     // Cut for good: given up within the time limit, and the vault keeps nothing incomplete.
     let mut hasty = settings(dir.path());
     hasty.timeouts.retrying = Duration::from_secs(3);
     let hasty = Restic::find(hasty).await.unwrap();
     std::fs::write(mail.join("cur/new"), random_bytes(99, 20 << 20)).unwrap();
-    cable.fail_after(5 << 20, true);
-    let why = blame(ends(backup(&hasty, &bobs, &mail)).await);
-    assert!(why.contains("can't be reached"), "{why}");
-    cable.repair();
-    stage.assert_no_temporary_files().await;
+    link.fail_after(5 << 20, true);
+    let reason = error_text(within_timeout(backup(&hasty, &bobs, &mail)).await);
+    assert!(reason.contains("can't be reached"), "{reason}");
+
+    link.repair();
+    fixture.assert_no_temporary_files().await;
     // It could not remove its lock; but its owner is dead.
     restic.unlock(&bobs).await.unwrap();
     backup(&restic, &bobs, &mail).await.unwrap();
@@ -296,44 +311,48 @@ async fn a_backup_survives_a_broken_connection() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_server_causes_a_timeout_and_leaves_no_processes() {
     // A vault that gave up on the upload first would answer, and restic would try again.
-    let stage = VaultFixture::with(terms(), |settings| settings.io_timeout = 2 * HANG).await;
-    let cable = LossyLink::to(stage.at).await;
+    let fixture = VaultFixture::with(terms(), |settings| settings.io_timeout = 2 * RUN_TIMEOUT).await;
+    let link = LossyLink::to(fixture.at).await;
     let dir = tempfile::tempdir().unwrap();
     let mut hasty = settings(dir.path());
     let silence = Duration::from_secs(3);
     hasty.timeouts.silence = silence;
     let hasty = Restic::find(hasty).await.unwrap();
     let patient = restic(dir.path()).await;
-    let bobs = repository(cable.at);
+    let bobs = repository(link.at);
     let mail = mail(dir.path(), 40);
     patient.init(&bobs).await.unwrap();
+
     for after in [0, 300, 3 << 20] {
-        cable.fail_after(after, false);
-        let done = ends(backup(&hasty, &bobs, &mail)).await;
+        link.fail_after(after, false);
+        let done = within_timeout(backup(&hasty, &bobs, &mail)).await;
         assert!(matches!(done, Err(ResticError::Stuck(limit)) if limit == silence), "{after}: {done:?}");
         until("the kernel has ended all of them", || processes(dir.path()).is_empty()).await;
-        cable.repair();
+        link.repair();
     }
+
     backup(&patient, &bobs, &mail).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_continues_after_restic_was_killed_or_cancelled() {
-    let stage = VaultFixture::new().await;
-    let cable = LossyLink::to(stage.at).await;
+    let fixture = VaultFixture::new().await;
+    let link = LossyLink::to(fixture.at).await;
     let dir = tempfile::tempdir().unwrap();
     let restic = Arc::new(restic(dir.path()).await);
-    let bobs = repository(cable.at);
+    let bobs = repository(link.at);
     let mail = mail(dir.path(), 40);
     restic.init(&bobs).await.unwrap();
-    cable.fail_after(8 << 20, false);
+
+    link.fail_after(8 << 20, false);
     let task = tokio::spawn({
         let restic = restic.clone();
         let bobs = bobs.clone();
         let mail = mail.clone();
         async move { backup(&restic, &bobs, &mail).await }
     });
-    until("8 MiB are sent", || cable.hits() > 0).await;
+
+    until("8 MiB are sent", || link.hits() > 0).await;
     for pid in processes(dir.path()) {
         let pid = rustix::process::Pid::from_raw(pid as i32).unwrap();
         rustix::process::kill_process(pid, rustix::process::Signal::KILL).unwrap();
@@ -352,36 +371,39 @@ async fn a_backup_continues_after_restic_was_killed_or_cancelled() {
     task.abort();
     until("it is gone", || processes(dir.path()).is_empty()).await;
 
-    cable.repair();
+    link.repair();
     restic.unlock(&bobs).await.unwrap();
     let made = backup(&restic, &bobs, &mail).await.unwrap();
     restic.check(&bobs, 100).await.unwrap();
     let out = dir.path().join("out");
     restic.restore(&bobs, &restore(&made.snapshot, &out)).await.unwrap();
-    assert!(below(&out) == below(&mail), "restored files differ");
+    assert!(entries_below(&out) == entries_below(&mail), "restored files differ");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn locks_of_running_processes_are_respected_and_stale_ones_removed() {
-    let stage = VaultFixture::new().await;
-    let cable = LossyLink::to(stage.at).await;
+    let fixture = VaultFixture::new().await;
+    let link = LossyLink::to(fixture.at).await;
     let dir = tempfile::tempdir().unwrap();
     let restic = Arc::new(restic(dir.path()).await);
-    let bobs = repository(stage.at);
+    let bobs = repository(fixture.at);
     let mail = mail(dir.path(), 20);
     restic.init(&bobs).await.unwrap();
-    cable.fail_after(4 << 20, false);
+
+    link.fail_after(4 << 20, false);
     let slow = tokio::spawn({
         let restic = restic.clone();
         let mail = mail.clone();
-        let at = cable.at;
+        let at = link.at;
         async move { backup(&restic, &repository(at), &mail).await }
     });
-    until("the backup is under way", || cable.hits() > 0).await;
+    until("the backup is under way", || link.hits() > 0).await;
+
     restic.unlock(&bobs).await.unwrap();
     let done = restic.check(&bobs, 0).await;
-    let why = blame(done);
-    assert!(why.contains("locked"), "{why}");
+    let reason = error_text(done);
+    assert!(reason.contains("locked"), "{reason}");
+
     // Another backup does not have to wait.
     backup(&restic, &bobs, &mail).await.unwrap();
     slow.abort();
@@ -413,27 +435,31 @@ async fn no_secret_appears_in_command_lines_logs_or_errors() {
         .finish();
     // The only test of this binary that captures the log of all threads.
     tracing::subscriber::set_global_default(subscriber).unwrap();
-    let stage = VaultFixture::new().await;
-    let cable = LossyLink::to(stage.at).await;
+
+    let fixture = VaultFixture::new().await;
+    let link = LossyLink::to(fixture.at).await;
     let dir = tempfile::tempdir().unwrap();
     let mut hasty = settings(dir.path());
     hasty.timeouts.retrying = Duration::from_secs(2);
     let restic = Arc::new(Restic::find(hasty).await.unwrap());
-    let bobs = repository(cable.at);
+    let bobs = repository(link.at);
     let mail = mail(dir.path(), 20);
     restic.init(&bobs).await.unwrap();
+
     // As in a backup job, restic goes through the local proxy, which has a password.
     let proxy = SamplingProxy::begin(&bobs, ChallengeStore::default()).await.unwrap();
     let bobs = proxy.repository().clone();
     let password = bobs.password.as_ref().unwrap().expose();
-    cable.fail_after(1 << 20, false);
+
+    link.fail_after(1 << 20, false);
     let task = tokio::spawn({
         let restic = restic.clone();
         let bobs = bobs.clone();
         let mail = mail.clone();
         async move { backup(&restic, &bobs, &mail).await }
     });
-    until("it runs", || cable.hits() > 0).await;
+    until("it runs", || link.hits() > 0).await;
+
     let all = processes(dir.path());
     assert!(!all.is_empty());
     for pid in all {
@@ -446,23 +472,26 @@ async fn no_secret_appears_in_command_lines_logs_or_errors() {
         assert!(nice >= 10, "it has no low priority: {nice}");
         assert_eq!(std::fs::read_to_string(format!("/proc/{pid}/oom_score_adj")).unwrap(), "1000\n");
     }
-    cable.fail_after(0, true);
-    let mut said = vec![blame(task.await.unwrap())];
-    let wrong = Repository { key: Secret::new("wrong-words"), at: stage.at, ..bobs.clone() };
-    said.push(blame(restic.snapshots(&wrong).await));
+
+    // Collect every kind of text that might hold a secret.
+    link.fail_after(0, true);
+    let mut output = vec![error_text(task.await.unwrap())];
+    let wrong = Repository { key: Secret::new("wrong-words"), at: fixture.at, ..bobs.clone() };
+    output.push(error_text(restic.snapshots(&wrong).await));
     let nobody = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    said.push(blame(restic.snapshots(&Repository { at: nobody, ..bobs.clone() }).await));
-    said.push(format!("{bobs:?} {restic:?}"));
-    said.push(String::from_utf8(log.0.lock().unwrap().clone()).unwrap());
-    let said = said.join("\n");
-    assert!(said.contains("restic tries again"), "no log: {said}");
+    output.push(error_text(restic.snapshots(&Repository { at: nobody, ..bobs.clone() }).await));
+    output.push(format!("{bobs:?} {restic:?}"));
+    output.push(String::from_utf8(log.0.lock().unwrap().clone()).unwrap());
+    let output = output.join("\n");
+
+    assert!(output.contains("restic tries again"), "no log: {output}");
     let credentials = BASE64_STANDARD.encode(format!("bob:{password}"));
     for secret in [password, KEY, "wrong-words", credentials.as_str()] {
-        assert!(!said.contains(secret), "{secret} in {said}");
+        assert!(!output.contains(secret), "{secret} in {output}");
     }
 }
 
-/// A program that behaves as the test wants.
+/// Writes a fake restic that runs `script`, and returns its path.
 pub fn program(dir: &Path, script: &str) -> PathBuf {
     let path = dir.join("fake-restic");
     let version = r#"if [ "$1" = version ]; then echo "restic 0.14.0 compiled with go"; exit; fi"#;
@@ -477,7 +506,8 @@ async fn misbehaving_child_processes_are_ended_too() {
     let at = "127.0.0.1:9".parse().unwrap();
     let mut hasty = settings(dir.path());
     hasty.timeouts.silence = Duration::from_millis(500);
-    // One that ignores signals, and has children that hold its pipes.
+
+    // This program ignores signals, and has children that hold its pipes.
     hasty.program =
         program(dir.path(), "trap '' INT TERM; sleep 600 & sleep 600 & while :; do sleep 1; done");
     let restic = Restic::find(hasty.clone()).await.unwrap();
@@ -485,49 +515,57 @@ async fn misbehaving_child_processes_are_ended_too() {
     assert!(matches!(done, Err(ResticError::Stuck(_))), "{done:?}");
     // It was killed; a busy machine takes a moment to remove processes that nobody waits for.
     until("the kernel has ended all of them", || processes(dir.path()).is_empty()).await;
-    // One that reports without end that nothing succeeds.
+
+    // This program reports without end that nothing succeeds.
     let status = r#"{"message_type":"status","total_files":1,"files_done":0,"total_bytes":9,"bytes_done":3}"#;
     hasty.program = program(dir.path(), &format!("while sleep 0.05; do echo '{status}'; done"));
     let restic = Restic::find(hasty.clone()).await.unwrap();
     let done = backup(&restic, &repository(at), dir.path()).await;
     assert!(matches!(done, Err(ResticError::Stuck(_))), "{done:?}");
-    // One that only computes for too long.
+
+    // This program only computes, for too long.
     hasty.timeouts.computing = Duration::from_secs(2);
     hasty.program = program(dir.path(), "while :; do :; done");
     let restic = Restic::find(hasty.clone()).await.unwrap();
-    let done = ends(restic.check(&repository(at), 0)).await;
+    let done = within_timeout(restic.check(&repository(at), 0)).await;
     assert!(matches!(done, Err(ResticError::TooLong(_) | ResticError::Stuck(_))), "{done:?}");
-    // One that ends and leaves a child with its pipes.
+
+    // This program ends and leaves a child with its pipes.
     hasty.timeouts = settings(dir.path()).timeouts;
     hasty.program = program(dir.path(), "sleep 30 & echo '[]'");
     let restic = Restic::find(hasty.clone()).await.unwrap();
     assert_eq!(restic.snapshots(&repository(at)).await.unwrap(), []);
-    // One that could not read some files, and one of a very old version.
+
+    // This program could not read some files.
     let summary = r#"{"message_type":"summary","data_added":1,"total_files_processed":1,"total_bytes_processed":1,"snapshot_id":"c172cae9"}"#;
     let error = r#"{"message_type":"error","error":{"Op":"open"},"during":"archival","item":"/etc/passwd"}"#;
     hasty.program = program(dir.path(), &format!("echo '{error}' >&2; echo '{summary}'; exit 3"));
     let restic = Restic::find(hasty.clone()).await.unwrap();
-    let why = blame(backup(&restic, &repository(at), dir.path()).await);
-    assert!(why.contains("c172cae9 is incomplete: 1 files") && why.contains("/etc/passwd"), "{why}");
+    let reason = error_text(backup(&restic, &repository(at), dir.path()).await);
+    assert!(reason.contains("c172cae9 is incomplete: 1 files") && reason.contains("/etc/passwd"), "{reason}");
+
+    // This program is too old.
     std::fs::write(&hasty.program, "#!/bin/sh\necho restic 0.13.1 compiled with go").unwrap();
-    let why = blame(Restic::find(hasty).await);
-    assert!(why.contains("0.13 is too old"), "{why}");
+    let reason = error_text(Restic::find(hasty).await);
+    assert!(reason.contains("0.13 is too old"), "{reason}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_local_disk_is_distinguished_from_a_full_vault() {
-    let stage = VaultFixture::new().await;
+    let fixture = VaultFixture::new().await;
     let dir = tempfile::tempdir().unwrap();
     let restic = restic(dir.path()).await;
-    let bobs = repository(stage.at);
+    let bobs = repository(fixture.at);
     let mail = mail(dir.path(), 10);
     restic.init(&bobs).await.unwrap();
     let made = backup(&restic, &bobs, &mail).await.unwrap();
+
     let small = dir.path().join("small");
     std::fs::create_dir(&small).unwrap();
     let _small = crate::faults::SmallDisk::new(&small);
     let done = restic.restore(&bobs, &restore(&made.snapshot, &small.join("out"))).await;
     assert!(matches!(done, Err(ResticError::DiskFull)), "{done:?}");
+
     std::fs::remove_dir_all(small.join("out")).unwrap();
     let mut tight = settings(dir.path());
     tight.cache = small.join("cache");
@@ -539,20 +577,22 @@ async fn a_full_local_disk_is_distinguished_from_a_full_vault() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cache_beyond_its_limit_is_not_fetched_again_by_the_next_backup_and_check() {
-    let stage = VaultFixture::new().await;
+    let fixture = VaultFixture::new().await;
     let dir = tempfile::tempdir().unwrap();
     let mut small = settings(dir.path());
     small.cache_max = 0;
     let restic = Restic::find(small).await.unwrap();
-    let bobs = repository(stage.at);
+    let bobs = repository(fixture.at);
     let mail = mail(dir.path(), 2);
     restic.init(&bobs).await.unwrap();
     backup(&restic, &bobs, &mail).await.unwrap();
+
     // Whoever fetches the index fails from now on.
-    for index in std::fs::read_dir(stage.folder("repo/mail/index")).unwrap() {
+    for index in std::fs::read_dir(fixture.folder("repo/mail/index")).unwrap() {
         let path = index.unwrap().path();
         std::fs::write(&path, vec![0; path.metadata().unwrap().len() as usize]).unwrap();
     }
+
     backup(&restic, &bobs, &mail).await.unwrap();
     restic.check_structure(&bobs).await.unwrap();
 }

@@ -2,7 +2,7 @@
 //! of a first upload.
 
 use crate::fixture::{home, random_bytes};
-use crate::job::{Bob, clock, why};
+use crate::job::{Bob, clock, failure_of};
 use crate::restic_process::settings;
 use std::os::unix::fs::PermissionsExt;
 use thermidor_backup::restic::{Restic, ResticSettings};
@@ -48,11 +48,13 @@ async fn back_up_while_a_file_vanishes() -> String {
         std::fs::File::create(volume.join(format!("busy/{n}"))).unwrap().set_len(32 << 20).unwrap();
     }
     std::fs::write(volume.join("busy/z"), "temporary").unwrap();
+
     let record = bob.back_up(&BackupRecord::default(), clock()).await;
     assert_eq!(record.failure, None);
+
     let mut list = tokio::process::Command::new("restic");
     list.args(["--no-cache", "--repo", &format!("rest:http://{}/bob/mail/", bob.at), "ls", "latest"]);
-    let key = bob.round().repository(None).unwrap().key;
+    let key = bob.job().repository(None).unwrap().key;
     let listed =
         String::from_utf8(list.env("RESTIC_PASSWORD", key.expose()).output().await.unwrap().stdout).unwrap();
     let left: Vec<_> = listed.lines().filter(|path| path.ends_with(".thermidor-before")).collect();
@@ -66,20 +68,26 @@ async fn a_first_upload_whose_source_ends_again_and_again_sends_each_file_once_a
     let mut bob = Bob::new().await;
     wrap(&mut bob, "#!/bin/sh\nexec setpriv --bounding-set=-dac_override,-dac_read_search restic \"$@\"\n")
         .await;
+
     let films = [0, 1, 2].map(|n| bob.mail.join(format!("volumes/mail/film-{n}")));
     let allow = |film, mode| std::fs::set_permissions(film, std::fs::Permissions::from_mode(mode)).unwrap();
     for (seed, film) in (100..).zip(&films) {
         std::fs::write(film, random_bytes(seed, 1 << 20)).unwrap();
         allow(film, 0);
     }
+
     // Each source lasts for one more film; the rest can't be read, as in a snapshot that was given up.
     let mut record = BackupRecord::default();
     for film in &films {
-        assert!(record.made.is_none() && (record.head.is_none() || why(&record).0.contains("is incomplete")));
+        assert!(
+            record.made.is_none()
+                && (record.head.is_none() || failure_of(&record).0.contains("is incomplete"))
+        );
         allow(film, 0o600);
         record = bob.back_up(&record, clock()).await;
     }
+
     assert!(record.failure.is_none() && record.proven.is_some(), "{record:?}");
-    let used = bob.stage.vault.usage(&home("bob")).unwrap().used;
+    let used = bob.fixture.vault.usage(&home("bob")).unwrap().used;
     assert!((3 << 20..7 << 19).contains(&used), "{used} bytes");
 }

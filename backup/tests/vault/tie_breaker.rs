@@ -59,20 +59,21 @@ async fn sftp_is_refused_as_a_tie_breaker() {
 
 #[tokio::test]
 async fn the_files_of_rounds_never_expire_and_leave_room_for_the_locks_of_backups() {
-    let stage = VaultFixture::new().await;
-    stage.create().await;
-    assert_eq!(stage.ask("POST", "/bob/home.rounds/?create=true", b"").await.status, 200);
+    let fixture = VaultFixture::new().await;
+    fixture.create().await;
+
+    assert_eq!(fixture.request("POST", "/bob/home.rounds/?create=true", b"").await.status, 200);
     let path = |number: u32| format!("/bob/home.rounds/locks/{}", BlobName::of(&number.to_be_bytes()));
     for number in 0..=384_u32 {
-        let status = stage.ask("POST", &path(number), &number.to_be_bytes()).await.status;
+        let status = fixture.request("POST", &path(number), &number.to_be_bytes()).await.status;
         assert_eq!(status, if number < 384 { 200 } else { 403 }, "{number}");
     }
-    let lock = stage.save("locks", b"restic's").await;
+    let lock = fixture.save("locks", b"restic's").await;
 
-    stage.vault.run_due_deletions();
-    stage.uptime.fetch_add(3_600_000, Ordering::SeqCst);
-    stage.vault.run_due_deletions();
-    assert_eq!(stage.ask("GET", &lock, b"").await.status, 404);
-    assert_eq!(stage.ask("GET", &path(0), b"").await.status, 200);
-    assert_eq!(stage.vault.usage(&home("bob")).unwrap().used, 0);
+    fixture.vault.run_due_deletions();
+    fixture.uptime.fetch_add(3_600_000, Ordering::SeqCst);
+    fixture.vault.run_due_deletions();
+    assert_eq!(fixture.request("GET", &lock, b"").await.status, 404);
+    assert_eq!(fixture.request("GET", &path(0), b"").await.status, 200);
+    assert_eq!(fixture.vault.usage(&home("bob")).unwrap().used, 0);
 }

@@ -1,6 +1,6 @@
 //! Backups that are skipped because nothing was written: what they cost, and what they notice.
 
-use crate::job::{Bob, why};
+use crate::job::{Bob, failure_of};
 use crate::proof::{HOUR, MIDNIGHT, count_requests, scheduled};
 use crate::repair::{flip_a_bit, packs};
 use std::path::PathBuf;
@@ -14,9 +14,9 @@ async fn backed_up(bob: &Bob) -> BackupRecord {
     BackupRecord { content: Some(CONTENT.into()), tidied: Some(MIDNIGHT), ..record }
 }
 
-async fn confirm(bob: &Bob, was: &BackupRecord, hour: u64) -> Option<BackupRecord> {
+async fn confirm(bob: &Bob, previous: &BackupRecord, hour: u64) -> Option<BackupRecord> {
     let taken = MIDNIGHT + hour * HOUR;
-    bob.round().confirm_unchanged(CONTENT, taken, was, || taken).await
+    bob.job().confirm_unchanged(CONTENT, taken, previous, || taken).await
 }
 
 fn only_file(bob: &Bob, folder: &str) -> PathBuf {
@@ -39,7 +39,7 @@ async fn a_skipped_backup_writes_nothing_and_makes_eight_requests_however_many_f
         assert_eq!([reads, writes].map(|count| count.load(Ordering::SeqCst)), [8, 0]);
 
         // Otherwise `backup check` would make the backup look older.
-        let checked = bob.round().prove(&confirmed, || MIDNIGHT + 3 * HOUR).await;
+        let checked = bob.job().prove(&confirmed, || MIDNIGHT + 3 * HOUR).await;
         assert_eq!(checked, confirmed);
     }
 }
@@ -53,7 +53,7 @@ async fn no_backup_is_confirmed_that_the_vault_has_lost_or_that_is_not_its_last(
     for file in [packs(&bob).remove(0), only_file(&bob, "index"), only_file(&bob, "snapshots")] {
         std::fs::rename(&file, &aside).unwrap();
         let lost = confirm(&bob, &first, 2).await.unwrap();
-        assert!(why(&lost).0.contains("files missing") && lost.proven == first.proven, "{lost:?}");
+        assert!(failure_of(&lost).0.contains("files missing") && lost.proven == first.proven, "{lost:?}");
         std::fs::rename(&aside, &file).unwrap();
     }
 

@@ -23,11 +23,13 @@ async fn a_leader_without_a_majority_is_cut_off_and_the_next_majority_begins_wit
     }
     eventually("nobody may plan", || nodes.iter().all(|node| !connectivity(node).may_plan())).await;
     tokio::time::sleep(Duration::from_secs(3)).await;
+
     for member in &members {
         member.set_delay(Duration::ZERO).await;
     }
     eventually("the grace", || any_is(Connectivity::Grace)).await;
     eventually("the end of the grace", || any_is(Connectivity::Steady)).await;
+
     for node in nodes {
         node.shutdown().await;
     }
@@ -38,10 +40,12 @@ async fn a_leader_that_is_elected_after_a_blackout_learns_of_it_from_the_voters(
     let members = three_slow(100 << 20).await;
     let nodes: Vec<&Node> = members.iter().map(|member| member.node()).collect();
     let old = leader(&nodes).await;
+
     for member in &members {
         member.set_delay(Duration::from_secs(4)).await;
     }
     old.shutdown().await;
+
     tokio::time::sleep(Duration::from_secs(3)).await;
     for member in &members {
         member.set_delay(Duration::ZERO).await;
@@ -51,6 +55,7 @@ async fn a_leader_that_is_elected_after_a_blackout_learns_of_it_from_the_voters(
     let planning = || survivors.iter().map(|node| connectivity(node)).find(|it| it.may_plan());
     eventually("a leader that may plan", || planning().is_some()).await;
     assert_ne!(planning(), Some(Connectivity::Steady));
+
     for node in survivors {
         node.shutdown().await;
     }
@@ -68,5 +73,5 @@ async fn the_death_of_the_leader_is_no_blackout() {
     let new = leader(&survivors).await;
     eventually("the voters' answers", || connectivity(new).may_plan()).await;
     assert_ne!(connectivity(new), Connectivity::Grace);
-    shut_all(machines).await;
+    shut_down_all(machines).await;
 }

@@ -36,25 +36,29 @@ async fn an_idle_home_writes_almost_nothing_and_sleeps_between_heartbeats() {
         let mut alone = std::process::Command::new(std::env::current_exe().unwrap());
         return assert!(alone.arg("idle::").env("NEXTEST", "1").status().unwrap().success());
     }
+
     let machines = three(None).await;
     let nodes: Vec<&Node> = machines.iter().map(|m| &m.node).collect();
     let busy = written_bytes();
     assert!(busy > 0, "it was founded on a disk whose writes are counted");
-    same_states(&nodes).await;
+    wait_for_same_states(&nodes).await;
     tokio::time::sleep(Duration::from_millis(500)).await;
+
     let commits: Vec<u64> = nodes.iter().map(|n| n.log_commits()).collect();
     let before = written_bytes();
     let slept = sleeps();
     let begun = Instant::now();
     tokio::time::sleep(Duration::from_secs(3)).await;
+
     let bytes_a_second = (written_bytes() - before) as f64 / begun.elapsed().as_secs_f64();
     let woken: Vec<u64> = sleeps().iter().zip(&slept).map(|(now, then)| now - then).collect();
     let heartbeats = begun.elapsed().as_millis() as u64 / timing().heartbeat_ms;
+
     assert_eq!(woken.len(), 3);
     assert!(woken.iter().any(|times| *times < 4 * heartbeats), "{woken:?} times for {heartbeats} heartbeats");
     let after: Vec<u64> = nodes.iter().map(|n| n.log_commits()).collect();
     assert_eq!(commits, after, "no heartbeat is written");
     assert!(bytes_a_second < 10_000.0, "{bytes_a_second} bytes a second");
     assert!(leader(&nodes).await.silent_ms().len() == 2);
-    shut_all(machines).await;
+    shut_down_all(machines).await;
 }

@@ -34,15 +34,17 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// A copy of the stolen disk with a forged certificate for any member, signed with the authority's key from that disk.
-fn forged(stolen: &Path, claims: NodeId) -> (TempDir, PathBuf) {
+fn forge_identity(stolen: &Path, claims: NodeId) -> (TempDir, PathBuf) {
     let dir = temporary();
     let data = dir.path().join("data");
     copy(stolen, &data);
+
     let identity = Identity::load(stolen).unwrap();
     let key = KeyPair::generate().unwrap();
     let request = CertificateParams::new(vec!["thermidor.home".to_string()]).unwrap().serialize_request(&key);
     let request = request.unwrap().pem().unwrap();
     let issued = identity.authority().unwrap().issue_for(&request, &identity.own.home, claims, 1).unwrap();
+
     let own = thermidor_raft::identity::LocalMember { node: claims, ..identity.own.clone() };
     let place = data.join("identity");
     std::fs::write(place.join("own"), codec::encode(&own).unwrap()).unwrap();
@@ -58,7 +60,8 @@ async fn is_accepted(data: &Path) -> bool {
     client.call_leader("echo", Bytes::from_static(b"salut"), soon).await.is_ok()
 }
 
-/// One attempt is short, so that refusals take little time. A busy machine may need several.
+/// Waits until the home accepts a client with these files. One attempt is short, so that refusals take little time, and
+/// a busy machine may need several.
 async fn expect_accepted(data: &Path) {
     let until = deadline();
     while !is_accepted(data).await {
@@ -68,16 +71,16 @@ async fn expect_accepted(data: &Path) {
 
 async fn set_secret(node: &Node) {
     let sealed = node.identity().seal(state(node).keys.sealed_under, "mail/marie", SECRET).unwrap();
-    done(node, Command::SetSecret { name: "mail/marie".into(), sealed: Some(sealed) }).await;
+    commit(node, Command::SetSecret { name: "mail/marie".into(), sealed: Some(sealed) }).await;
 }
 
-fn opens(node: &Node) -> bool {
+fn can_open_secret(node: &Node) -> bool {
     let state = state(node);
     node.identity().open("mail/marie", &state.secrets["mail/marie"]).is_ok_and(|s| s.as_slice() == SECRET)
 }
 
 /// Waits until the rotation is finished and these members have the new keys.
-async fn changed(nodes: &[&Node], number: u64) {
+async fn wait_for_keys(nodes: &[&Node], number: u64) {
     for node in nodes {
         eventually(&format!("member {} has keys number {number}", node.id()), || {
             let keys = state(node).keys.clone();
@@ -91,11 +94,12 @@ async fn changed(nodes: &[&Node], number: u64) {
 }
 
 /// Proposes commands until it is told to stop, and counts them; none may fail.
-fn writer(node: Node) -> (Arc<AtomicBool>, Arc<AtomicU64>, tokio::task::JoinHandle<()>) {
+fn spawn_writer(node: Node) -> (Arc<AtomicBool>, Arc<AtomicU64>, tokio::task::JoinHandle<()>) {
     let stop = Arc::new(AtomicBool::new(false));
     let served = Arc::new(AtomicU64::new(0));
     let until = stop.clone();
     let count = served.clone();
+
     let task = tokio::spawn(async move {
         while !until.load(Ordering::Relaxed) {
             assert_eq!(node.propose(event("serving"), deadline()).await, Ok(Outcome::Done));
@@ -111,7 +115,8 @@ async fn stolen_keys_are_refused_after_a_rotation_and_the_home_continues() {
     let mut machines = three(None).await;
     let witness = add(&machines[0].node, "temoin", true, None).await;
     let stolen = machines.remove(2);
-    let [salon, bureau] = [machines[0].node.clone(), machines[1].node.clone()];
+    let salon = machines[0].node.clone();
+    let bureau = machines[1].node.clone();
     set_secret(&salon).await;
     eventually("the thief's copy knows everybody", || state(&stolen.node).keys.members.len() == 4).await;
     let members = || HomeClient::open(&stolen.data()).is_ok_and(|client| client.members().len() == 4);
@@ -121,21 +126,23 @@ async fn stolen_keys_are_refused_after_a_rotation_and_the_home_continues() {
 
     // Before the theft is reported, the thief can pose as the stolen member or a new one, but never as another member.
     expect_accepted(&stolen.data()).await;
-    let (_newcomer_dir, newcomer) = forged(&stolen.data(), 99);
+    let (_newcomer_dir, newcomer) = forge_identity(&stolen.data(), 99);
     expect_accepted(&newcomer).await;
-    let (_bureau_dir, as_bureau) = forged(&stolen.data(), 2);
+    let (_bureau_dir, as_bureau) = forge_identity(&stolen.data(), 2);
     assert!(!is_accepted(&as_bureau).await);
     let early = HomeClient::open(&newcomer).unwrap();
     early.call_leader("echo", Bytes::new(), deadline()).await.unwrap();
 
-    let (stop, served, serving) = writer(bureau.clone());
+    // The stolen member is removed and the keys are rotated, while the home goes on writing.
+    let (stop, served, serving) = spawn_writer(bureau.clone());
     let invited = salon.invite(Duration::from_secs(600)).await.unwrap();
     change_members(&[&salon, &bureau, &witness.node], |leads| leads.leave(3, [1, 2, 4].into(), deadline()))
         .await;
     assert_eq!(salon.change_keys(deadline()).await.unwrap(), 1);
-    changed(&[&salon, &bureau, &witness.node], 1).await;
-    assert!(opens(&salon) && opens(&bureau));
+    wait_for_keys(&[&salon, &bureau, &witness.node], 1).await;
+    assert!(can_open_secret(&salon) && can_open_secret(&bureau));
     assert_eq!(state(&salon).secrets["mail/marie"].key, 1);
+
     let before = served.load(Ordering::Relaxed);
     eventually("served with the new keys", || served.load(Ordering::Relaxed) > before + 10).await;
     stop.store(true, Ordering::Relaxed);
@@ -165,6 +172,7 @@ async fn stolen_keys_are_refused_after_a_rotation_and_the_home_continues() {
     let again = early.call_leader("echo", Bytes::new(), soon).await;
     assert!(again.is_err(), "a connection from before is of no use: {again:?}");
     assert!(try_join(&invited.text(), "cave", false).await.is_err(), "an invitation from before is void");
+
     let term = |node: &Node| node.leadership().borrow().term;
     let before = term(&salon);
     let loose = start_at(stolen.data(), stolen.node.address(), None).await;
@@ -182,15 +190,16 @@ async fn stolen_keys_are_refused_after_a_rotation_and_the_home_continues() {
 
     // New members join under the new authority, and new secrets are sealed under the new key.
     let cave = add(&salon, "cave", false, None).await;
-    changed(&[&cave.node], 1).await;
+    wait_for_keys(&[&cave.node], 1).await;
     set_secret(&bureau).await;
-    eventually("it opens there", || opens(&cave.node)).await;
+    eventually("it opens there", || can_open_secret(&cave.node)).await;
+
     // Processes beside the daemon use the new keys too.
     let client = HomeClient::open(&machines[1].data()).unwrap();
     client.call_leader("echo", Bytes::new(), deadline()).await.unwrap();
     cave.node.shutdown().await;
     witness.node.shutdown().await;
-    shut_all(machines).await;
+    shut_down_all(machines).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -207,43 +216,46 @@ async fn a_key_rotation_survives_the_failure_of_any_member() {
     // The leader creates new keys and stops at once, when perhaps only its disk has them.
     assert_eq!(lead.change_keys(deadline()).await.unwrap(), 1);
     let at = machines.iter().position(|m| m.node.id() == lead.id()).unwrap();
-    let made = machines.remove(at);
-    made.node.shutdown().await;
+    let creator = machines.remove(at);
+    creator.node.shutdown().await;
     let rest: Vec<&Node> = machines.iter().map(|m| &m.node).collect();
     let next = leader(&rest).await.clone();
-    done(&next, event("goes on")).await;
-    assert!(rest.iter().all(|node| opens(node)), "the secret opens, under whichever key");
+    commit(&next, event("goes on")).await;
+    assert!(rest.iter().all(|node| can_open_secret(node)), "the secret opens, under whichever key");
+
     // A member that is receiving the keys restarts, then the new leader.
     let receives = machines.iter().position(|m| m.node.id() != next.id()).unwrap();
     let machine = restart(machines.remove(receives)).await;
     machines.push(machine);
-    let back = start_at(made.dir.path().join("data"), made.node.address(), None).await;
+    let back = start_at(creator.dir.path().join("data"), creator.node.address(), None).await;
     let nexts = machines.iter().position(|m| m.node.id() == next.id()).unwrap();
     let machine = restart(machines.remove(nexts)).await;
     machines.push(machine);
+
     let all = [&back, &machines[0].node, &machines[1].node];
-    changed(&all, 1).await;
+    wait_for_keys(&all, 1).await;
     for node in all {
-        eventually("the secret opens", || opens(node)).await;
+        eventually("the secret opens", || can_open_secret(node)).await;
     }
 
     // If the radiator that created the keys is lost before another has them, another one creates new keys.
     let number = machines[0].node.change_keys(deadline()).await.unwrap();
     let lost = machines.remove(0);
     lost.node.shutdown().await;
-    let heard = machines[0].node.clone();
-    eventually("the other one has heard of it", || state(&heard).keys.number == number).await;
+    let survivor = machines[0].node.clone();
+    eventually("the other one has heard of it", || state(&survivor).keys.number == number).await;
     let again = machines[0].node.change_keys(deadline()).await.unwrap();
     assert_eq!(again, number + 1);
-    changed(&[&back, &machines[0].node], again).await;
+    wait_for_keys(&[&back, &machines[0].node], again).await;
+
     // The lost radiator returns.
-    let found = start_at(lost.dir.path().join("data"), lost.node.address(), None).await;
-    changed(&[&found], again).await;
-    eventually("the secret opens", || opens(&found)).await;
-    for node in [&found, &back] {
+    let returned = start_at(lost.dir.path().join("data"), lost.node.address(), None).await;
+    wait_for_keys(&[&returned], again).await;
+    eventually("the secret opens", || can_open_secret(&returned)).await;
+    for node in [&returned, &back] {
         node.shutdown().await;
     }
-    shut_all(machines).await;
+    shut_down_all(machines).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -255,15 +267,18 @@ async fn a_member_that_was_away_gets_new_keys_even_from_a_new_leader() {
     change_members(&nodes, |leads| leads.set_voters([1, 2, 3, 4].into(), deadline())).await;
     let salon = machines[0].node.clone();
     eventually("bureau knows cave", || state(&machines[1].node).keys.members.len() == 4).await;
+
     // Bureau is off; chambre is stolen.
     let bureau = machines.remove(1);
     bureau.node.shutdown().await;
+
     make_leader(&salon, &[&salon, &machines[1].node, &cave.node]).await;
     salon.leave(3, [1, 2, 4].into(), deadline()).await.unwrap();
     machines.remove(1).node.shutdown().await;
     salon.change_keys(deadline()).await.unwrap();
-    changed(&[&salon, &cave.node], 1).await;
+    wait_for_keys(&[&salon, &cave.node], 1).await;
     assert!(!state(&salon).keys.holders.contains(&2));
+
     // A new radiator replaces the stolen one and becomes the leader.
     let grenier = add(&salon, "grenier", false, None).await;
     let voters = [&salon, &cave.node, &grenier.node];
@@ -271,8 +286,8 @@ async fn a_member_that_was_away_gets_new_keys_even_from_a_new_leader() {
     make_leader(&grenier.node, &voters).await;
 
     let back = start_at(bureau.dir.path().join("data"), bureau.node.address(), None).await;
-    changed(&[&back], 1).await;
-    eventually("the secret opens", || opens(&back)).await;
+    wait_for_keys(&[&back], 1).await;
+    eventually("the secret opens", || can_open_secret(&back)).await;
     assert!(grenier.node.leadership().borrow().is_me, "it had to come from the newcomer");
     for node in [&back, &grenier.node, &cave.node, &salon] {
         node.shutdown().await;

@@ -25,12 +25,12 @@ async fn a_token_admits_one_machine_once() {
     let (dir, _) = try_join(&token.text(), "bureau", false).await.unwrap();
 
     let reused = try_join(&token.text(), "chambre", false).await.unwrap_err();
-    assert!(matches!(&reused, JoinError::Refused(why) if why.text.contains("used")), "{reused}");
+    assert!(matches!(&reused, JoinError::Refused(reason) if reason.text.contains("used")), "{reused}");
 
     let short = home.node.invite(Duration::from_millis(1)).await.unwrap();
     tokio::time::sleep(Duration::from_millis(50)).await;
     let expired = try_join(&short.text(), "chambre", false).await.unwrap_err();
-    assert!(matches!(&expired, JoinError::Refused(why) if why.text.contains("expired")), "{expired}");
+    assert!(matches!(&expired, JoinError::Refused(reason) if reason.text.contains("expired")), "{expired}");
 
     // A made-up secret with the right fingerprint.
     let forged = home.node.invite(Duration::from_secs(600)).await.unwrap().text();
@@ -38,7 +38,7 @@ async fn a_token_admits_one_machine_once() {
     let body = format!("{}/{}/{}/{}/{}", fields[0], fields[1], fields[2], "0".repeat(40), fields[4]);
     let check = blake3::hash(body.as_bytes()).to_hex()[..8].to_string();
     let error = try_join(&format!("{body}/{check}"), "chambre", false).await.unwrap_err();
-    assert!(matches!(&error, JoinError::Refused(why) if why.text.contains("not known")), "{error}");
+    assert!(matches!(&error, JoinError::Refused(reason) if reason.text.contains("not known")), "{error}");
 
     // A token of another home that names our address.
     let elsewhere = new_home(None).await;
@@ -47,10 +47,11 @@ async fn a_token_admits_one_machine_once() {
     let body = format!("{}/{}/{}/{}/{}", fields[0], fields[1], fields[2], fields[3], home.node.address());
     let check = blake3::hash(body.as_bytes()).to_hex()[..8].to_string();
     let error = try_join(&format!("{body}/{check}"), "chambre", false).await.unwrap_err();
-    assert!(matches!(&error, JoinError::Stranger(why) if why.contains("not the home")), "{error}");
+    assert!(matches!(&error, JoinError::Stranger(reason) if reason.contains("not the home")), "{error}");
 
     let token = home.node.invite(Duration::from_secs(600)).await.unwrap().text();
     assert!(matches!(try_join(&token[1..], "chambre", false).await, Err(JoinError::Token(_))));
+
     // A folder that belongs to a member is not changed.
     let again = thermidor_raft::JoinOptions {
         data: dir.path().join("data"),
@@ -61,6 +62,7 @@ async fn a_token_admits_one_machine_once() {
         witness: false,
     };
     assert!(matches!(thermidor_raft::join(&again).await, Err(JoinError::Already(_))));
+
     let options = InitOptions {
         data: home.data(),
         home: state(&home.node).home.clone().unwrap(),
@@ -80,6 +82,7 @@ async fn an_interrupted_join_is_repeated_with_a_new_token() {
     let home = new_home(None).await;
     let token = home.node.invite(Duration::from_secs(600)).await.unwrap();
     let (dir, first) = try_join(&token.text(), "bureau", false).await.unwrap();
+
     // The machine crashes before it has stored anything.
     drop(dir);
     tokio::time::sleep(Duration::from_secs(2)).await;
@@ -87,13 +90,13 @@ async fn an_interrupted_join_is_repeated_with_a_new_token() {
     assert!(machine.node.id() > first, "numbers are never given out twice");
     let state_now = state(&home.node);
     assert!(!state_now.members.contains_key(&first) && state_now.members.contains_key(&machine.node.id()));
-    done(&machine.node, event("here")).await;
+    commit(&machine.node, event("here")).await;
 
     // A running member is not replaced by a new machine of the same name.
     let token = home.node.invite(Duration::from_secs(600)).await.unwrap();
     let error = try_join(&token.text(), "bureau", false).await.unwrap_err();
     assert!(error.is_name_taken() && error.to_string().contains("named bureau already"), "{error}");
-    shut_all(vec![machine, home]).await;
+    shut_down_all(vec![machine, home]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -102,25 +105,29 @@ async fn a_witness_votes_and_holds_no_keys() {
     let bureau = add(&home.node, "bureau", false, None).await;
     let witness = add(&home.node, "temoin", true, None).await;
     home.node.set_voters([1, 2, 3].into(), deadline()).await.unwrap();
+
     assert!(witness.node.identity().home_key.is_none() && !witness.node.identity().may_issue());
     assert!(witness.node.identity().authority().is_err());
     for file in ["home.key", "authority.key"] {
         assert!(!witness.data().join("identity").join(file).exists());
         assert!(bureau.data().join("identity").join(file).exists());
     }
+
     let sealed = home.node.identity().home_key.as_ref().unwrap().seal("a", b"b").unwrap();
     let opened = bureau.node.identity().home_key.as_ref().unwrap().open("a", &sealed).unwrap();
     assert_eq!(opened.as_slice(), b"b");
     // With its vote the home works without the old leader.
     eventually("its state is here", || state(&witness.node).members.len() == 3).await;
+
     assert_eq!(state(&witness.node).members[&3].role, Role::Witness);
     home.node.shutdown().await;
     let new = leader(&[&bureau.node, &witness.node]).await;
-    done(new, event("with the witness")).await;
+    commit(new, event("with the witness")).await;
+
     // Even if the witness leads, a token names only radiators.
     let token = bureau.node.invite(Duration::from_secs(600)).await.unwrap();
     assert!(!token.addresses.contains(&witness.node.address()));
-    shut_all(vec![bureau, witness]).await;
+    shut_down_all(vec![bureau, witness]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -128,12 +135,14 @@ async fn a_leader_whose_voters_are_late_waits_for_them_to_change_the_members() {
     let mut machines = three(None).await;
     let first = leader(&machines.iter().map(|m| &m.node).collect::<Vec<_>>()).await.clone();
     let own = machines.remove(machines.iter().position(|m| m.node.id() == first.id()).unwrap());
-    shut_all(machines).await;
+
+    shut_down_all(machines).await;
     tokio::time::sleep(Duration::from_millis(timing().election_max_ms * 3)).await;
+
     let soon = tokio::time::Instant::now() + Duration::from_secs(1);
     let changed = first.set_voters([first.id()].into(), soon).await;
     assert!(changed == Err(MembershipError::Late) || !first.leadership().borrow().is_me, "{changed:?}");
-    shut_all(vec![own]).await;
+    shut_down_all(vec![own]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -141,6 +150,7 @@ async fn a_home_shrinks_to_one_member_and_grows_again_without_interruption() {
     let mut machines = three_with(without_elections(), None).await;
     let first = machines[0].node.clone();
     make_leader(&first, &machines.iter().map(|m| &m.node).collect::<Vec<_>>()).await;
+
     let stop = Arc::new(AtomicBool::new(false));
     let served = Arc::new(AtomicU64::new(0));
     let writer = {
@@ -156,9 +166,11 @@ async fn a_home_shrinks_to_one_member_and_grows_again_without_interruption() {
             }
         })
     };
+
     assert_eq!(first.set_voters([1, 2].into(), deadline()).await, Err(MembershipError::Pair));
     assert_eq!(first.set_voters([].into(), deadline()).await, Err(MembershipError::Nobody));
     assert_eq!(first.set_voters([1, 2, 9].into(), deadline()).await, Err(MembershipError::NoMember(9)));
+
     // From three voters to one; then both other machines stop.
     first.set_voters([1].into(), deadline()).await.unwrap();
     let third = machines.pop().unwrap();
@@ -169,6 +181,7 @@ async fn a_home_shrinks_to_one_member_and_grows_again_without_interruption() {
     second.node.shutdown().await;
     let before = served.load(Ordering::Relaxed);
     eventually("served alone", || served.load(Ordering::Relaxed) > before + 10).await;
+
     // A member that answered within the last second still counts as present.
     tokio::time::sleep(Duration::from_millis(1500)).await;
     let soon = tokio::time::Instant::now() + Duration::from_secs(1);
@@ -183,7 +196,7 @@ async fn a_home_shrinks_to_one_member_and_grows_again_without_interruption() {
     stop.store(true, Ordering::Relaxed);
     writer.await.unwrap();
     eventually("three vote", || third.leadership().borrow().voters.len() == 3).await;
-    same_states(&[&first, &second, &third]).await;
+    wait_for_same_states(&[&first, &second, &third]).await;
     for node in [first, second, third] {
         node.shutdown().await;
     }
@@ -195,14 +208,16 @@ async fn the_only_vote_moves_to_the_other_radiator() {
     let bureau = add(&home.node, "bureau", false, None).await;
     home.node.set_voters([2].into(), deadline()).await.unwrap();
     eventually("bureau leads", || bureau.node.leadership().borrow().is_me).await;
+
     // A proposal during the change of voters may end with an unknown outcome.
     let mut through = home.node.propose(event("through the new leader"), deadline()).await;
     if matches!(through, Err(ProposeError::Unknown(_))) {
         through = home.node.propose(event("through the new leader"), deadline()).await;
     }
     assert_eq!(through, Ok(Outcome::Done));
+
     home.node.shutdown().await;
-    done(&bureau.node, event("alone")).await;
+    commit(&bureau.node, event("alone")).await;
     bureau.node.shutdown().await;
 }
 
@@ -210,7 +225,7 @@ async fn the_only_vote_moves_to_the_other_radiator() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_change_of_voters_that_was_interrupted_twice_is_finished() {
     let machines = three(None).await;
-    addresses_are_known(&machines).await;
+    wait_for_addresses(&machines).await;
     let nodes: BTreeMap<u64, BasicNode> =
         machines.iter().map(|m| (m.node.id(), BasicNode::new(m.node.address().to_string()))).collect();
     for machine in machines.iter().rev() {
@@ -231,7 +246,7 @@ async fn a_change_of_voters_that_was_interrupted_twice_is_finished() {
     let second = start_at(machines[1].data(), machines[1].node.address(), None).await;
     eventually("only the second one votes", || second.leadership().borrow().is_only_voter()).await;
     first.shutdown().await;
-    done(&second, event("alone")).await;
+    commit(&second, event("alone")).await;
     second.shutdown().await;
 }
 
@@ -242,9 +257,11 @@ async fn a_member_that_left_is_refused_and_knows_it() {
     machines.push(fourth);
     let nodes: Vec<&Node> = machines.iter().map(|m| &m.node).collect();
     let lead = leader(&nodes[..3]).await;
-    done(&machines[3].node, event("while it belongs")).await;
+    commit(&machines[3].node, event("while it belongs")).await;
+
     assert!(matches!(lead.leave(4, [1, 2, 4].into(), deadline()).await, Err(MembershipError::Refused(_))));
     lead.leave(4, [1, 2, 3].into(), deadline()).await.unwrap();
+
     let gone = &machines[3].node;
     eventually("it is out of the state", || !state(lead).members.contains_key(&4)).await;
     let call = gone.call(lead.id(), "echo", "x".into(), Duration::from_secs(5)).await;
@@ -252,7 +269,7 @@ async fn a_member_that_left_is_refused_and_knows_it() {
     eventually("it knows", || gone.member_status().borrow().expelled).await;
     assert!(gone.propose(event("from outside"), deadline()).await.is_err());
     assert!(!events(&state(lead)).contains("from outside"));
-    shut_all(machines).await;
+    shut_down_all(machines).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -260,17 +277,20 @@ async fn a_member_that_was_away_receives_a_snapshot() {
     let mut machines = three(Some(50)).await;
     let away = machines.pop().unwrap();
     let nodes: Vec<&Node> = machines.iter().map(|m| &m.node).collect();
+
     let address = away.node.address();
     away.node.shutdown().await;
     let lead = leader(&nodes).await;
     let long = "a sentence that makes the state larger than one piece ".repeat(60);
     for round in 0..400 {
-        done(lead, event(format!("{round} {long}"))).await;
+        commit(lead, event(format!("{round} {long}"))).await;
     }
+
     let back = start_at(away.dir.path().join("data"), address, Some(50)).await;
     let mut all = nodes.clone();
     all.push(&back);
-    same_states(&all).await;
+    wait_for_same_states(&all).await;
+
     // Its log begins after the snapshot, and it restarts from that snapshot.
     back.shutdown().await;
     let data = away.dir.path().join("data");
@@ -281,15 +301,16 @@ async fn a_member_that_was_away_receives_a_snapshot() {
     let back = start_at(away.dir.path().join("data"), address, Some(50)).await;
     eventually("as before", || state(&back) == state(lead)).await;
     back.shutdown().await;
-    shut_all(machines).await;
+    shut_down_all(machines).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_a_rescue_the_other_members_learn_the_new_generation() {
     let machines = three(None).await;
-    done(&machines[0].node, event("before")).await;
+    commit(&machines[0].node, event("before")).await;
     let nodes: Vec<&Node> = machines.iter().map(|m| &m.node).collect();
-    same_states(&nodes).await;
+    wait_for_same_states(&nodes).await;
+
     let addresses: Vec<_> = machines.iter().map(|m| m.node.address()).collect();
     let dirs: Vec<_> = {
         let mut dirs = Vec::new();
@@ -299,18 +320,20 @@ async fn after_a_rescue_the_other_members_learn_the_new_generation() {
         }
         dirs
     };
+
     let data = dirs[2].path().join("data");
     let unconfirmed = rescue(&RescueOptions { data: data.clone(), confirmed: false, ..Default::default() })
         .await
         .unwrap_err();
     assert!(matches!(&unconfirmed, RescueError::Unconfirmed(who) if who.contains("salon")), "{unconfirmed}");
+
     let report =
         rescue(&RescueOptions { data: data.clone(), confirmed: true, ..Default::default() }).await.unwrap();
     assert_eq!(report.generation, 2);
     assert_eq!(report.gone, ["salon", "bureau"]);
 
     let rescued = start_at(data.clone(), addresses[2], None).await;
-    done(&rescued, event("after")).await;
+    commit(&rescued, event("after")).await;
     assert_eq!(rescued.identity().generation, 2);
     let all_events = events(&state(&rescued));
     assert!(all_events.is_superset(&BTreeSet::from(["before".to_string(), "after".to_string()])));
@@ -322,10 +345,11 @@ async fn after_a_rescue_the_other_members_learn_the_new_generation() {
     assert!(call.is_err());
     eventually("it knows the higher generation", || old.member_status().borrow().seen_generation == 2).await;
     old.shutdown().await;
+
     // A machine joins the rescued home, and the rescued member restarts.
     let new = add(&rescued, "entree", false, None).await;
     assert_eq!(new.node.identity().generation, 2);
-    done(&new.node, event("grown")).await;
+    commit(&new.node, event("grown")).await;
     rescued.shutdown().await;
     let rescued = start_at(data, addresses[2], None).await;
     eventually("all of it", || events(&state(&rescued)).contains("grown")).await;
@@ -348,11 +372,13 @@ async fn a_join_code_gives_the_token_and_allows_few_guesses() {
     let home = new_home(None).await;
     let at = [home.node.address()];
     assert!(matches!(fetch_token("1234-5678", &at).await, Err(CodeError::Unknown(_))), "nobody is invited");
+
     let token = home.node.invite(Duration::from_secs(60)).await.unwrap();
     let code = home.node.join_code().unwrap();
     let wrong = if code == "0000-0000" { "0000-0001" } else { "0000-0000" };
     assert!(matches!(fetch_token(wrong, &at).await, Err(CodeError::Wrong)));
     assert_eq!(fetch_token(&code.replace('-', " "), &at).await.unwrap(), token);
+
     for _ in 0..3 {
         assert!(matches!(fetch_token(wrong, &at).await, Err(CodeError::Wrong)));
     }

@@ -22,30 +22,32 @@ use tokio::time::Instant;
 async fn members_call_one_another_and_the_leader() {
     let machines = three(None).await;
     let nodes: Vec<&Node> = machines.iter().map(|m| &m.node).collect();
-    let time = Duration::from_secs(10);
+    let timeout = Duration::from_secs(10);
     for from in &nodes {
         for to in &nodes {
-            let answer = from.call(to.id(), "echo", Bytes::from_static(b"salut"), time).await.unwrap();
-            assert_eq!(answer, format!("someone hears {}: salut", from.id()));
+            let response = from.call(to.id(), "echo", Bytes::from_static(b"salut"), timeout).await.unwrap();
+            assert_eq!(response, format!("someone hears {}: salut", from.id()));
         }
-        let answer = from.call_leader("echo", Bytes::from_static(b"chef"), deadline()).await.unwrap();
-        assert_eq!(answer, format!("someone hears {}: chef", from.id()));
+        let response = from.call_leader("echo", Bytes::from_static(b"chef"), deadline()).await.unwrap();
+        assert_eq!(response, format!("someone hears {}: chef", from.id()));
         assert_eq!(
             from.call_leader("grumble", Bytes::new(), deadline()).await,
             Err(CallError::Refused(crate::harness::not_today()))
         );
     }
-    let unknown = nodes[0].call(2, "nonsense", Bytes::new(), time).await;
+
+    let unknown = nodes[0].call(2, "nonsense", Bytes::new(), timeout).await;
     assert!(matches!(unknown, Err(CallError::Failed(_))), "{unknown:?}");
     let slow = nodes[0].call(2, "sleep", Bytes::new(), Duration::from_millis(300)).await;
     assert!(matches!(slow, Err(CallError::Lost(_) | CallError::Failed(_))), "{slow:?}");
+
     // A large request, and one that is too large.
     let large = Bytes::from(vec![b'x'; 8 << 20]);
-    let answer = nodes[0].call(2, "echo", large, time).await.unwrap();
-    assert!(answer.len() > 8 << 20);
-    let huge = nodes[0].call(2, "echo", Bytes::from(vec![b'x'; 65 << 20]), time).await;
+    let response = nodes[0].call(2, "echo", large, timeout).await.unwrap();
+    assert!(response.len() > 8 << 20);
+    let huge = nodes[0].call(2, "echo", Bytes::from(vec![b'x'; 65 << 20]), timeout).await;
     assert!(matches!(huge, Err(CallError::Unreachable(_))), "{huge:?}");
-    shut_all(machines).await;
+    shut_down_all(machines).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -53,13 +55,14 @@ async fn concurrent_read_index_calls_succeed_only_on_the_leader() {
     let machines = three(None).await;
     let nodes: Vec<&Node> = machines.iter().map(|m| &m.node).collect();
     let lead = leader(&nodes).await;
+
     let many = (0..500).map(|_| lead.read_index());
     assert!(futures::future::join_all(many).await.iter().all(Result::is_ok));
     for node in nodes.iter().filter(|n| n.id() != lead.id()) {
         assert_eq!(node.read_index().await, Err(CallError::NotLeader(Some(lead.id()))));
         assert_eq!(node.read_index_by_heartbeat().await, Err(CallError::NotLeader(Some(lead.id()))));
     }
-    shut_all(machines).await;
+    shut_down_all(machines).await;
 }
 
 /// Whether a quorum round succeeds while the caller's runtime is blocked.
@@ -78,6 +81,7 @@ fn proves_while_blocked(node: &Node, until: Instant) -> bool {
 async fn consensus_goes_on_while_the_daemons_runtime_is_blocked_but_a_daemon_that_hangs_stops_leading() {
     let machines = three(None).await;
     let nodes: Vec<&Node> = machines.iter().map(|m| &m.node).collect();
+
     let until = deadline();
     let leading = loop {
         let leading = leader(&nodes).await;
@@ -86,15 +90,17 @@ async fn consensus_goes_on_while_the_daemons_runtime_is_blocked_but_a_daemon_tha
         }
         tokio::task::yield_now().await;
     };
+
     while proves_while_blocked(leading, until) {
         assert!(Instant::now() < until, "it leads on without a planner");
         std::thread::sleep(Duration::from_millis(50));
     }
+
     while leader(&nodes).await.read_index().await.is_err() {
         assert!(Instant::now() < until, "nobody leads after the daemons have come back");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    shut_all(machines).await;
+    shut_down_all(machines).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -105,12 +111,13 @@ async fn a_heartbeat_confirms_leadership_only_while_others_answer() {
     for _ in 0..20 {
         assert_eq!(lead.read_index_by_heartbeat().await, Ok(()));
     }
+
     let (last, others): (Vec<Machine>, Vec<Machine>) =
         machines.into_iter().partition(|m| m.node.id() == lead.id());
-    shut_all(others).await;
+    shut_down_all(others).await;
     // Earlier acknowledgements do not count, even very recent ones.
     assert!(lead.read_index_by_heartbeat().await.is_err());
-    shut_all(last).await;
+    shut_down_all(last).await;
 }
 
 /// Opens a client once the machine has written down where these members listen.
@@ -127,10 +134,11 @@ async fn a_client_needs_no_local_daemon_and_finds_the_next_leader() {
     let nodes: Vec<&Node> = machines.iter().map(|m| &m.node).collect();
     let old = leader(&nodes).await.clone();
     let local = machines.iter().find(|m| m.node.id() != old.id()).unwrap();
-    same_states(&nodes).await;
+    wait_for_same_states(&nodes).await;
+
     let client = client_that_knows(local, &nodes).await;
-    let answer = client.call_leader("echo", Bytes::from_static(b"bail"), deadline()).await.unwrap();
-    assert_eq!(answer, format!("someone hears {}: bail", local.node.id()));
+    let response = client.call_leader("echo", Bytes::from_static(b"bail"), deadline()).await.unwrap();
+    assert_eq!(response, format!("someone hears {}: bail", local.node.id()));
     assert_eq!(client.leader(), Some(old.id()));
     client.propose(event("by the client"), deadline()).await.unwrap();
 
@@ -150,7 +158,7 @@ async fn a_client_needs_no_local_daemon_and_finds_the_next_leader() {
     local.node.shutdown().await;
     let soon = Instant::now() + Duration::from_secs(2);
     assert!(client.propose(event("nobody"), soon).await.is_err());
-    shut_all(machines).await;
+    shut_down_all(machines).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -159,15 +167,18 @@ async fn a_client_reuses_the_last_leader_and_still_finds_the_next_one() {
     let nodes: Vec<&Node> = machines.iter().map(|m| &m.node).collect();
     let old = leader(&nodes).await.clone();
     let local = machines.iter().find(|m| m.node.id() != old.id()).unwrap();
-    same_states(&nodes).await;
+    wait_for_same_states(&nodes).await;
+
     let client = client_that_knows(local, &nodes).await;
     client.propose(event("first"), deadline()).await.unwrap();
+
     old.shutdown().await;
     // The client sends it directly to the old leader. It either has an unknown outcome, or was certainly not applied
     // and is then sent to the new leader.
     let second = client.propose(event("second"), deadline()).await;
     assert!(matches!(second, Ok(Outcome::Done) | Err(ProposeError::Unknown(_))), "{second:?}");
     assert_eq!(client.propose(event("third"), deadline()).await, Ok(Outcome::Done));
+
     eventually("what was answered is there", || {
         let recorded = events(&state(&local.node));
         recorded.contains("first")
@@ -175,7 +186,7 @@ async fn a_client_reuses_the_last_leader_and_still_finds_the_next_one() {
             && (second.is_err() || recorded.contains("second"))
     })
     .await;
-    shut_all(machines).await;
+    shut_down_all(machines).await;
 }
 
 /// Forwards connections, and can stop forwarding on some of them, like a connection that waits for a lost packet.
@@ -194,6 +205,7 @@ impl Relay {
         let stuck = watch::Sender::new(0);
         let count = opened.clone();
         let until = stuck.subscribe();
+
         tokio::spawn(async move {
             while let Ok((mut near, _)) = listener.accept().await {
                 let number = count.fetch_add(1, SeqCst);
@@ -231,13 +243,15 @@ async fn a_stuck_connection_is_replaced_by_another() {
     let nodes: Vec<&Node> = machines.iter().map(|m| &m.node).collect();
     let lead = leader(&nodes).await;
     let local = machines.iter().find(|m| m.node.id() != lead.id()).unwrap();
-    same_states(&nodes).await;
+    wait_for_same_states(&nodes).await;
+
     let relay = Relay::to(lead.address()).await;
     let client = client_asking(local, lead.id(), relay.address);
     // Less than the second after which a silent connection is closed, with some time for a busy machine.
-    let ask = || {
+    let request = || {
         client.call_leader("echo", Bytes::from_static(b"bail"), Instant::now() + Duration::from_millis(800))
     };
+
     client.call_leader("echo", Bytes::new(), deadline()).await.unwrap();
     assert_ne!(relay.opened.load(SeqCst), 0);
     for _ in 0..3 {
@@ -245,19 +259,19 @@ async fn a_stuck_connection_is_replaced_by_another() {
         let before = relay.opened.load(SeqCst);
         relay.stuck.send_replace(before);
         let began = Instant::now();
-        while ask().await.is_err() {
-            assert!(began.elapsed() < PATIENCE, "no connection that is not stuck was made");
+        while request().await.is_err() {
+            assert!(began.elapsed() < TIMEOUT, "no connection that is not stuck was made");
         }
         assert!(relay.opened.load(SeqCst) > before);
         // Stuck connections are replaced in the background, so that the next loss finds working ones.
         let alive = || relay.opened.load(SeqCst) - before;
         while alive() < 2 {
-            ask().await.unwrap();
-            assert!(began.elapsed() < PATIENCE, "what is stuck is not given up");
+            request().await.unwrap();
+            assert!(began.elapsed() < TIMEOUT, "what is stuck is not given up");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
-    shut_all(machines).await;
+    shut_down_all(machines).await;
 }
 
 /// A machine that is switched off does not refuse connections: it is silent.
@@ -267,7 +281,7 @@ async fn a_client_with_little_time_does_not_spend_all_of_it_on_a_silent_leader()
     let nodes: Vec<&Node> = machines.iter().map(|m| &m.node).collect();
     let old = leader(&nodes).await.clone();
     let local = machines.iter().find(|m| m.node.id() != old.id()).unwrap();
-    same_states(&nodes).await;
+    wait_for_same_states(&nodes).await;
     let relay = Relay::to(old.address()).await;
     let client = client_asking(local, old.id(), relay.address);
     client.call_leader("echo", Bytes::new(), deadline()).await.unwrap();
@@ -278,27 +292,28 @@ async fn a_client_with_little_time_does_not_spend_all_of_it_on_a_silent_leader()
     old.shutdown().await;
 
     // This is less than the client usually gives the leader that it knows.
-    let ask = || client.call_leader("echo", Bytes::new(), Instant::now() + Duration::from_millis(80));
+    let request = || client.call_leader("echo", Bytes::new(), Instant::now() + Duration::from_millis(80));
     let until = deadline();
-    while ask().await.is_err() {
+    while request().await.is_err() {
         assert!(Instant::now() < until, "only the silent leader is asked");
     }
-    shut_all(machines).await;
+    shut_down_all(machines).await;
 }
 
-/// Or else a machine that is too slow gets several times the work, and never renews a lease again.
+/// With repeated requests, a machine that is too slow would get several times the work, and never renew a lease again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_member_on_the_same_machine_is_asked_once_over_one_connection() {
     let machine = new_home(None).await;
     leader(&[&machine.node]).await;
     let relay = Relay::to(machine.node.address()).await;
     let client = client_asking(&machine, machine.node.id(), relay.address);
+
     for count in 1..=3 {
-        let answer = client.call_leader("slow", Bytes::new(), deadline()).await.unwrap();
-        assert_eq!(answer, count.to_string());
+        let response = client.call_leader("slow", Bytes::new(), deadline()).await.unwrap();
+        assert_eq!(response, count.to_string());
     }
     assert_eq!(relay.opened.load(SeqCst), 1);
-    shut_all(vec![machine]).await;
+    shut_down_all(vec![machine]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -306,20 +321,21 @@ async fn a_client_reports_the_leaders_failure_although_its_last_request_times_ou
     let machine = new_home(None).await;
     leader(&[&machine.node]).await;
     let client = client_asking(&machine, machine.node.id(), machine.node.address());
+
     client.call_leader("echo", Bytes::new(), deadline()).await.unwrap();
     let failed = client.call_leader("sulk", Bytes::new(), Instant::now() + Duration::from_secs(5)).await;
-    let why = failed.unwrap_err().to_string();
-    assert!(why.contains("not today"), "{why}");
-    shut_all(vec![machine]).await;
+    let reason = failed.unwrap_err().to_string();
+    assert!(reason.contains("not today"), "{reason}");
+    shut_down_all(vec![machine]).await;
 }
 
 /// Sends bytes to the port and waits until the member closes the connection.
-async fn throw(node: &Node, bytes: &[u8]) {
+async fn send_until_closed(node: &Node, bytes: &[u8]) {
     let mut stream = TcpStream::connect(node.address()).await.unwrap();
     // An error means that it closed before it had read everything.
     drop(stream.write_all(bytes).await);
     let mut sink = Vec::new();
-    let closed = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut sink)).await;
+    let closed = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut sink)).await;
     assert!(closed.is_ok(), "the connection stays open");
 }
 
@@ -331,29 +347,33 @@ async fn silent_connections_make_room_for_a_member() {
     for _ in 0..270 {
         silent.push(TcpStream::connect(node.address()).await.unwrap());
     }
+
     // Sooner than the time limit of a handshake.
     let ends = futures::future::select_all(silent.iter_mut().map(|stream| Box::pin(stream.read_u8())));
     assert!(tokio::time::timeout(Duration::from_secs(3), ends).await.is_ok(), "none has made room");
+
     let tls = tokio_rustls::TlsConnector::from(node.identity().client_config().unwrap());
     let stream = TcpStream::connect(node.address()).await.unwrap();
     tls.connect("thermidor.home".to_string().try_into().unwrap(), stream).await.unwrap();
-    shut_all(vec![machine]).await;
+    shut_down_all(vec![machine]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invalid_input_closes_only_its_own_connection() {
     let machines = three(None).await;
     let node = &machines[0].node;
-    throw(node, b"GET / HTTP/1.1\r\n\r\n").await;
-    throw(node, &[0xff; 70_000]).await;
-    throw(node, &[0; 5]).await;
+
+    send_until_closed(node, b"GET / HTTP/1.1\r\n\r\n").await;
+    send_until_closed(node, &[0xff; 70_000]).await;
+    send_until_closed(node, &[0; 5]).await;
+
     let mut noise = Vec::new();
     let mut seed = 7_u32;
     for _ in 0..100_000 {
         seed = seed.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
         noise.push((seed >> 24) as u8);
     }
-    throw(node, &noise).await;
+    send_until_closed(node, &noise).await;
 
     // The same inside TLS, from a member.
     let member = machines[1].node.identity().client_config().unwrap();
@@ -366,6 +386,7 @@ async fn invalid_input_closes_only_its_own_connection() {
         &[0, 0, 0, 12, 1, 1, 0, 0, 0, 0, 0, 0, 0, 1, 1, 1],
         &noise,
     ];
+
     for bytes in nonsense {
         let stream = TcpStream::connect(node.address()).await.unwrap();
         let tls = tokio_rustls::TlsConnector::from(member.clone());
@@ -374,13 +395,14 @@ async fn invalid_input_closes_only_its_own_connection() {
         drop(stream.write_all(bytes).await);
         drop(stream.flush().await);
         let mut sink = Vec::new();
-        let closed = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut sink)).await;
+        let closed = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut sink)).await;
         assert!(closed.is_ok(), "the connection stays open after {:?}", &bytes[..bytes.len().min(20)]);
     }
-    done(node, event("still here")).await;
+
+    commit(node, event("still here")).await;
     let nodes: Vec<&Node> = machines.iter().map(|m| &m.node).collect();
-    same_states(&nodes).await;
-    shut_all(machines).await;
+    wait_for_same_states(&nodes).await;
+    shut_down_all(machines).await;
 }
 
 /// A large entry: a declaration with a comment of this size.
@@ -393,8 +415,8 @@ fn large_declaration(lead: &Node, size: usize) -> Command {
 
 /// Sends a large entry over lines with this many bytes a second, then a small one. Both must be applied, by another
 /// leader if a busy machine delays heartbeats.
-async fn a_small_entry_follows_a_large_one(bytes_a_s: u32) {
-    let members = three_slow(bytes_a_s).await;
+async fn a_small_entry_follows_a_large_one(bytes_per_s: u32) {
+    let members = three_slow(bytes_per_s).await;
     let nodes: Vec<&Node> = members.iter().map(|member| member.node()).collect();
     let lead = leader(&nodes).await.clone();
 
@@ -406,8 +428,8 @@ async fn a_small_entry_follows_a_large_one(bytes_a_s: u32) {
     tokio::time::sleep(Duration::from_millis(200)).await;
     assert_eq!(lead.propose_once(event("after"), deadline()).await, Ok(Outcome::Done));
     assert_eq!(applying.await.unwrap(), Ok(Outcome::Done));
-    same_states(&nodes).await;
-    shut_all(members.into_iter().map(|member| member.machine).collect()).await;
+    wait_for_same_states(&nodes).await;
+    shut_down_all(members.into_iter().map(|member| member.machine).collect()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 8)]
@@ -417,6 +439,7 @@ async fn answers_that_take_longer_than_a_heartbeat_interval_still_confirm_leader
     for member in &members {
         member.set_delay(Timing::ms(timing.heartbeat_ms * 11 / 20)).await;
     }
+
     // The first proofs may rest on the answers to log entries.
     for _ in 0..10 {
         let until = deadline();
@@ -425,7 +448,7 @@ async fn answers_that_take_longer_than_a_heartbeat_interval_still_confirm_leader
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
-    shut_all(members.into_iter().map(|member| member.machine).collect()).await;
+    shut_down_all(members.into_iter().map(|member| member.machine).collect()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 8)]
@@ -433,16 +456,18 @@ async fn leadership_is_not_offered_to_a_voter_that_lacks_the_last_entries() {
     let members = three_behind([u32::MAX, u32::MAX, 1_000_000], without_elections()).await;
     let lead = members[0].node();
     let heir = members[2].node();
-    let (term, until) = (lead.leadership().borrow().term, deadline());
+    let term = lead.leadership().borrow().term;
+    let until = deadline();
     for _ in 0..8 {
-        done(lead, large_declaration(lead, 64 << 10)).await;
+        commit(lead, large_declaration(lead, 64 << 10)).await;
     }
+
     // A refusal changes nothing, whereas an offer that fails leaves the home without a leader.
     while let Err(e) = lead.transfer_leader(heir.id(), until).await {
         assert!(e == MembershipError::Behind(heir.id()) && Instant::now() < until, "{e}");
     }
     assert_eq!(lead.leadership().borrow().term, term + 1);
-    shut_all(members.into_iter().map(|member| member.machine).collect()).await;
+    shut_down_all(members.into_iter().map(|member| member.machine).collect()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 8)]
@@ -461,6 +486,7 @@ async fn a_member_that_was_away_fetches_many_large_entries_over_a_slow_line() {
     let nodes: Vec<&Node> = members.iter().map(|member| member.node()).collect();
     let lead = leader(&nodes).await.clone();
     let away = members.iter().position(|member| member.node().id() != lead.id()).unwrap();
+
     members[away].node().shutdown().await;
     for revision in 1..=6 {
         let applied = lead.propose_once(large_declaration(&lead, 1 << 20), deadline()).await;
@@ -468,7 +494,8 @@ async fn a_member_that_was_away_fetches_many_large_entries_over_a_slow_line() {
         let is_here = || state(&lead).declared.as_ref().is_some_and(|declared| declared.revision == revision);
         eventually("the leader's own state has it", is_here).await;
     }
+
     members[away].start_again().await;
-    same_states(&members.iter().map(|member| member.node()).collect::<Vec<_>>()).await;
-    shut_all(members.into_iter().map(|member| member.machine).collect()).await;
+    wait_for_same_states(&members.iter().map(|member| member.node()).collect::<Vec<_>>()).await;
+    shut_down_all(members.into_iter().map(|member| member.machine).collect()).await;
 }

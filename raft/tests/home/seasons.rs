@@ -25,6 +25,7 @@ impl Home {
     async fn of_three(number: u8) -> Self {
         let mut home = Self::default();
         init_logging();
+
         for (id, who) in (1..).zip(["salon", "bureau", "cave"].map(name)) {
             let disk = Disk::new();
             let listen = SocketAddr::from(([127, 65, 0, number], 17_470 + id as u16));
@@ -43,8 +44,9 @@ impl Home {
             home.machines.insert(id, (disk, listen));
             home.switch_on(id).await;
         }
+
         home.set_voters(&[1, 2, 3]).await;
-        same_states(&home.nodes()).await;
+        wait_for_same_states(&home.nodes()).await;
         home
     }
 
@@ -90,8 +92,10 @@ impl Home {
     }
 }
 
-async fn year(number: u8, [first, second, last]: [NodeId; 3], returning: [NodeId; 3]) {
+async fn run_year(number: u8, [first, second, last]: [NodeId; 3], returning: [NodeId; 3]) {
     let mut home = Home::of_three(number).await;
+
+    // The members leave one by one.
     home.switch_off(first).await;
     home.restart_and_write().await;
     // In half of the orders the second one has the vote, and hands it over at its shutdown.
@@ -101,6 +105,8 @@ async fn year(number: u8, [first, second, last]: [NodeId; 3], returning: [NodeId
     home.switch_off(second).await;
     home.restart_and_write().await;
     home.switch_off(last).await;
+
+    // They return in the given order. Nothing can be written before the only voter is back.
     for id in returning {
         home.switch_on(id).await;
         if home.on.contains_key(&last) {
@@ -111,8 +117,9 @@ async fn year(number: u8, [first, second, last]: [NodeId; 3], returning: [NodeId
             assert!(home.on[&id].propose(event("without the voter"), soon).await.is_err());
         }
     }
+
     home.set_voters(&[1, 2, 3]).await;
-    same_states(&home.nodes()).await;
+    wait_for_same_states(&home.nodes()).await;
     home.switch_off(last).await;
     home.restart_and_write().await;
     join_all(home.on.values().map(Node::shutdown)).await;
@@ -121,7 +128,7 @@ async fn year(number: u8, [first, second, last]: [NodeId; 3], returning: [NodeId
 #[tokio::test(flavor = "multi_thread")]
 async fn no_order_of_leaving_and_returning_loses_an_entry() {
     for leaving in ORDERS {
-        join_all((1..).zip(ORDERS).map(|(number, returning)| year(number, leaving, returning))).await;
+        join_all((1..).zip(ORDERS).map(|(number, returning)| run_year(number, leaving, returning))).await;
     }
 }
 
@@ -129,18 +136,21 @@ async fn no_order_of_leaving_and_returning_loses_an_entry() {
 async fn a_change_of_voters_that_was_interrupted_is_finished() {
     let mut home = Home::of_three(7).await;
     home.set_voters(&[1]).await;
-    same_states(&home.nodes()).await;
+    wait_for_same_states(&home.nodes()).await;
+
     // The joint entry is in the log, but the new voters are gone before they can commit it.
     tokio::join!(home.on[&2].shutdown(), home.on[&3].shutdown());
     let soon = tokio::time::Instant::now() + Duration::from_secs(1);
     assert!(home.on[&1].set_voters([1, 2, 3].into(), soon).await.is_err());
     let is_joint = home.on[&1].leadership().borrow().voters.len() == 3;
+
     home.switch_on(2).await;
     home.switch_on(3).await;
     if !is_joint {
         // This machine has stalled for so long that the leader had already missed them.
         home.set_voters(&[1, 2, 3]).await;
     }
+
     home.restart_and_write().await;
     tokio::time::sleep(Duration::from_secs(3)).await;
     home.switch_off(1).await;
@@ -152,16 +162,18 @@ async fn a_change_of_voters_that_was_interrupted_is_finished() {
 async fn members_that_have_led_with_a_disk_from_spring_stop_when_they_meet_the_only_voter() {
     let mut home = Home::of_three(8).await;
     make_leader(&home.on[&1], &home.nodes()).await;
-    done(&home.on[&1], event("spring")).await;
-    same_states(&home.nodes()).await;
+    commit(&home.on[&1], event("spring")).await;
+    wait_for_same_states(&home.nodes()).await;
+
     let data = home.machines[&2].0.data();
     let spring = tempfile::tempdir().unwrap();
     home.switch_off(2).await;
     copy(&data, &spring.path().join("data"));
     home.switch_on(2).await;
+
     home.switch_off(3).await;
     home.set_voters(&[1]).await;
-    done(&home.on[&1], event("summer")).await;
+    commit(&home.on[&1], event("summer")).await;
     home.switch_off(2).await;
     home.switch_off(1).await;
 
@@ -170,9 +182,10 @@ async fn members_that_have_led_with_a_disk_from_spring_stop_when_they_meet_the_o
     home.switch_on(3).await;
     // Their log becomes the longer one.
     for number in 0..20 {
-        done(leader(&home.nodes()).await, event(format!("apart {number}"))).await;
+        commit(leader(&home.nodes()).await, event(format!("apart {number}"))).await;
     }
-    same_states(&home.nodes()).await;
+    wait_for_same_states(&home.nodes()).await;
+
     home.switch_on(1).await;
     let has_stopped = |id: &NodeId| home.on[id].leadership().borrow().failed.is_some();
     eventually("both stop", || [2, 3].iter().all(has_stopped)).await;

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 /// With the usual times, a member that can be elected has been by then, even after a restart.
 const SEVERAL_ELECTIONS: Duration = Duration::from_secs(2);
 
-fn armed(round: u64) -> BTreeSet<NodeId> {
+fn armed_voters(round: u64) -> BTreeSet<NodeId> {
     [1, 2, stand_in(round)].into()
 }
 
@@ -25,15 +25,15 @@ async fn set_voters(among: &[&Node], voters: BTreeSet<NodeId>) {
     eventually("all know the voters", || among.iter().all(has_them)).await;
 }
 
-/// Armed for round 1. The first one leads.
-async fn armed_pair(timing: Timing, snapshot_every: Option<u64>) -> [Machine; 2] {
-    let first = new_home_with(timing, snapshot_every).await;
-    let second = add(&first.node, "bureau", false, snapshot_every).await;
+/// Returns a home of two that is armed for round 1. The first one leads.
+async fn armed_pair(timing: Timing, snapshot_interval: Option<u64>) -> [Machine; 2] {
+    let first = new_home_with(timing, snapshot_interval).await;
+    let second = add(&first.node, "bureau", false, snapshot_interval).await;
     let machines = [first, second];
-    addresses_are_known(&machines).await;
+    wait_for_addresses(&machines).await;
 
     let both = [&machines[0].node, &machines[1].node];
-    set_voters(&both, armed(1)).await;
+    set_voters(&both, armed_voters(1)).await;
     write(&both, "armed").await;
     make_leader(both[0], &both).await;
     machines
@@ -47,7 +47,7 @@ async fn write(among: &[&Node], text: &str) {
     leader(among).await.propose_once(event(text), deadline()).await.expect("an outcome");
 }
 
-fn has(node: &Node, text: &str) -> bool {
+fn has_event(node: &Node, text: &str) -> bool {
     events(&state(node)).contains(text)
 }
 
@@ -69,8 +69,8 @@ async fn assert_is_stuck(node: &Node) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn either_member_dies_and_the_other_goes_on_with_every_committed_entry() {
     // With frequent snapshots, a leader that wins has to send the stand-in one.
-    for (dies, snapshot_every) in [(0, None), (1, None), (0, Some(5)), (1, Some(5))] {
-        let mut machines = armed_pair(Timing::default(), snapshot_every).await;
+    for (dies, snapshot_interval) in [(0, None), (1, None), (0, Some(5)), (1, Some(5))] {
+        let mut machines = armed_pair(Timing::default(), snapshot_interval).await;
         let survivor = machines[1 - dies].node.clone();
         for number in 0..12 {
             write(&[&machines[0].node, &machines[1].node], &format!("together {number}")).await;
@@ -79,16 +79,17 @@ async fn either_member_dies_and_the_other_goes_on_with_every_committed_entry() {
 
         win_when_partner_is_missed(&survivor, 1).await;
         write(&[&survivor], "alone").await;
-        assert!((0..12).all(|number| has(&survivor, &format!("together {number}"))));
+        assert!((0..12).all(|number| has_event(&survivor, &format!("together {number}"))));
         assert!(!survivor.silent_ms().contains_key(&stand_in(1)));
         assert!(!survivor.unreachable_voters().contains(&stand_in(1)));
+
         set_voters(&[&survivor], [survivor.id()].into()).await;
         assert_eq!((survivor.tie(), survivor.plays_stand_in()), (None, false));
 
         switch_on(&mut machines[dies]).await;
-        same_states(&[&machines[0].node, &machines[1].node]).await;
-        assert!(has(&machines[dies].node, "alone"));
-        shut_all(machines.into()).await;
+        wait_for_same_states(&[&machines[0].node, &machines[1].node]).await;
+        assert!(has_event(&machines[dies].node, "alone"));
+        shut_down_all(machines.into()).await;
     }
 }
 
@@ -103,7 +104,7 @@ async fn without_a_win_neither_member_goes_on_alone() {
         // By now a leader has fallen silent.
         win_when_partner_is_missed(survivor, 1).await;
         write(&[survivor], "late").await;
-        shut_all(machines.into()).await;
+        shut_down_all(machines.into()).await;
     }
 }
 
@@ -112,8 +113,9 @@ async fn a_loser_that_is_cut_off_can_neither_lead_nor_prove_it_and_follows_later
     for wins in [0, 1] {
         let members = two_slow().await;
         let both = [members[0].node(), members[1].node()];
-        set_voters(&both, armed(1)).await;
+        set_voters(&both, armed_voters(1)).await;
         make_leader(both[0], &both).await;
+
         let winner = both[wins];
         let loser = both[1 - wins];
         let proving_ns = boottime_ns();
@@ -135,8 +137,8 @@ async fn a_loser_that_is_cut_off_can_neither_lead_nor_prove_it_and_follows_later
         for member in &members {
             member.set_delay(Duration::ZERO).await;
         }
-        same_states(&both).await;
-        assert!(has(loser, "together") && has(loser, "apart"));
+        wait_for_same_states(&both).await;
+        assert!(has_event(loser, "together") && has_event(loser, "apart"));
         for node in both {
             node.shutdown().await;
         }
@@ -170,9 +172,9 @@ async fn the_winner_may_restart_after_each_step() {
     assert_is_stuck(&loser.node).await;
     switch_on(&mut winner).await;
     write(&[&winner.node], "again").await;
-    same_states(&[&winner.node, &loser.node]).await;
-    assert!(["armed", "won", "alone"].iter().all(|text| has(&loser.node, text)));
-    shut_all(vec![loser, winner]).await;
+    wait_for_same_states(&[&winner.node, &loser.node]).await;
+    assert!(["armed", "won", "alone"].iter().all(|text| has_event(&loser.node, text)));
+    shut_down_all(vec![loser, winner]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -180,7 +182,8 @@ async fn an_old_win_counts_for_nothing_in_the_next_round() {
     let [first, mut second] = armed_pair(Timing::default(), None).await;
     first.node.win_round(1).await.unwrap();
     set_voters(&[&first.node, &second.node], [1].into()).await;
-    set_voters(&[&first.node, &second.node], armed(2)).await;
+    set_voters(&[&first.node, &second.node], armed_voters(2)).await;
+
     second.node.shutdown().await;
     assert!(!first.node.plays_stand_in());
     assert_is_stuck(&first.node).await;
@@ -207,12 +210,13 @@ async fn a_partner_that_leads_or_follows_is_not_silent_and_the_stand_in_is_no_me
     assert_eq!(transferred, Err(MembershipError::NoMember(stand_in(1))));
     let two_stand_ins = leads.set_voters([1, stand_in(1), stand_in(2)].into(), deadline()).await;
     assert_eq!(two_stand_ins, Err(MembershipError::StandIn));
-    shut_all(machines.into()).await;
+    shut_down_all(machines.into()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_that_knows_its_disk_was_put_back_has_no_tie_and_no_use_for_a_win() {
     let [mut first, mut second] = armed_pair(timing(), None).await;
+
     second.node.shutdown().await;
     let backup = second.dir.path().join("backup");
     copy(&second.data(), &backup);
@@ -227,7 +231,7 @@ async fn a_member_that_knows_its_disk_was_put_back_has_no_tie_and_no_use_for_a_w
     put_back(&backup, &second.data());
     switch_on(&mut first).await;
     switch_on(&mut second).await;
-    let is_armed = || second.node.leadership().borrow().voters == armed(1);
+    let is_armed = || second.node.leadership().borrow().voters == armed_voters(1);
     eventually("it has asked its partner", || is_armed() && second.node.tie().is_none()).await;
     first.node.shutdown().await;
 
@@ -245,6 +249,7 @@ async fn a_member_that_knows_it_is_behind_stands_for_election_only_once_its_log_
     second.node.shutdown().await;
     copy(&first.data(), &first_old);
     copy(&second.data(), &second_old);
+
     switch_on(&mut first).await;
     switch_on(&mut second).await;
     for text in ["acknowledged", "the last"] {
@@ -257,7 +262,7 @@ async fn a_member_that_knows_it_is_behind_stands_for_election_only_once_its_log_
     put_back(&second_old, &second.data());
     switch_on(&mut first).await;
     switch_on(&mut second).await;
-    let is_armed = || second.node.leadership().borrow().voters == armed(1);
+    let is_armed = || second.node.leadership().borrow().voters == armed_voters(1);
     eventually("it has asked its partner", || is_armed() && second.node.tie().is_none()).await;
     first.node.shutdown().await;
 
@@ -270,7 +275,7 @@ async fn a_member_that_knows_it_is_behind_stands_for_election_only_once_its_log_
 
     put_back(&first_new, &first.data());
     switch_on(&mut first).await;
-    eventually("it has caught up", || has(&second.node, "the last")).await;
+    eventually("it has caught up", || has_event(&second.node, "the last")).await;
     first.node.shutdown().await;
     win_when_partner_is_missed(&second.node, 1).await;
     write(&[&second.node], "alone").await;
@@ -294,7 +299,7 @@ async fn the_stand_in_and_the_loser_commit_nothing_that_the_winner_has_not_flush
     drop(frozen);
     assert!(proposed.is_err(), "{proposed:?}");
 
-    eventually("it is flushed", || both.iter().all(|node| has(node, "unflushed"))).await;
+    eventually("it is flushed", || both.iter().all(|node| has_event(node, "unflushed"))).await;
     for node in both {
         node.shutdown().await;
     }
@@ -323,16 +328,17 @@ async fn a_follower_whose_disk_hangs_is_missed_and_gets_no_vote_until_it_has_the
     assert!(proposed.is_err(), "{proposed:?}");
     let is_missed = || leads.tie().is_some_and(|tie| tie.partner_silent >= Duration::from_secs(3));
     eventually("the follower is missed", is_missed).await;
+
     leads.win_round(1).await.unwrap();
     set_voters(&[leads], [1].into()).await;
     write(&[leads], "alone").await;
 
-    let arming = leads.set_voters(armed(2), Instant::now() + Duration::from_secs(1)).await;
+    let arming = leads.set_voters(armed_voters(2), Instant::now() + Duration::from_secs(1)).await;
     assert_eq!(arming, Err(MembershipError::Behind(2)));
 
     drop(frozen);
-    set_voters(&both, armed(2)).await;
-    eventually("it has caught up", || has(&follower, "alone")).await;
+    set_voters(&both, armed_voters(2)).await;
+    eventually("it has caught up", || has_event(&follower, "alone")).await;
     for node in both {
         node.shutdown().await;
     }
@@ -351,13 +357,14 @@ async fn a_leader_whose_disk_hangs_leaves_the_round_to_its_partner() {
     let proposed = hung.propose(event("waits"), Instant::now() + Duration::from_secs(1)).await;
     assert!(proposed.is_err(), "{proposed:?}");
     eventually("the leader gives the round up", || hung.tie().is_none()).await;
+
     win_when_partner_is_missed(partner, 1).await;
     set_voters(&[partner], [2].into()).await;
     write(&[partner], "alone").await;
     assert!(hung.read_index().await.is_err());
 
     drop(frozen);
-    eventually("it has caught up", || has(&hung, "alone")).await;
+    eventually("it has caught up", || has_event(&hung, "alone")).await;
     for node in both {
         node.shutdown().await;
     }

@@ -48,19 +48,20 @@ fn soon() -> Instant {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_trial_that_one_member_fails_changes_nothing() {
     let machines = three(None).await;
-    done(&machines[0].node, event("before")).await;
+    commit(&machines[0].node, event("before")).await;
     let before = state(&machines[0].node);
 
     let machines = switch_all(machines, NEW, &[1, 2, 3]).await;
     nodes(&machines[..2]).into_iter().for_each(Node::set_ready_to_begin);
     let leads = &machines[0].node;
     make_leader(leads, &nodes(&machines)).await;
+
     // With this its switcher begins to go back.
     VersionFile::remove(&machines[0].data()).unwrap();
     let refused = leads.propose(event("on trial"), soon()).await;
     assert!(matches!(refused, Err(ProposeError::NoLeader(_))), "{refused:?}");
     assert!(matches!(leads.call_leader("echo", Bytes::new(), soon()).await, Err(CallError::Unreachable(_))));
-    assert!(matches!(leads.call(3, "echo", Bytes::new(), PATIENCE).await, Err(CallError::Failed(_))));
+    assert!(matches!(leads.call(3, "echo", Bytes::new(), TIMEOUT).await, Err(CallError::Failed(_))));
     for machine in &machines {
         assert!(!machine.node.has_begun());
         assert_eq!(version::committed_version(&machine.data()).unwrap(), OLD);
@@ -69,21 +70,21 @@ async fn a_trial_that_one_member_fails_changes_nothing() {
 
     let machines = switch_all(machines, OLD, &[]).await;
     assert_eq!(state(leader(&nodes(&machines)).await), before);
-    done(&machines[2].node, event("back")).await;
-    same_states(&nodes(&machines)).await;
-    shut_all(machines).await;
+    commit(&machines[2].node, event("back")).await;
+    wait_for_same_states(&nodes(&machines)).await;
+    shut_down_all(machines).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_the_begin_a_machine_can_join_and_none_can_go_back() {
     let machines = three(None).await;
-    done(&machines[0].node, event("before")).await;
+    commit(&machines[0].node, event("before")).await;
     let mut machines = switch_all(machines, NEW, &[1, 2, 3]).await;
     begin(&machines).await;
-    done(&machines[1].node, event("after")).await;
+    commit(&machines[1].node, event("after")).await;
 
     machines.push(add(&machines[0].node, "cave", false, None).await);
-    same_states(&nodes(&machines)).await;
+    wait_for_same_states(&nodes(&machines)).await;
     assert_eq!(events(&state(&machines[3].node)), ["before", "after"].map(String::from).into());
 
     let data = machines[2].data();
@@ -100,45 +101,48 @@ async fn after_the_begin_a_machine_can_join_and_none_can_go_back() {
     let refusal = Node::start(options).await.err().unwrap();
     let cause = std::error::Error::source(&refusal).unwrap().to_string();
     assert!(cause.ends_with("install the newer thermidor"), "{cause}");
-    shut_all(machines).await;
+    shut_down_all(machines).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_former_leader_returns_two_versions_late_and_hears_only_the_upgrade() {
     let mut machines = three(None).await;
+
     let off = machines.remove(0);
     off.node.shutdown().await;
     let newest = NEW.next(FORMAT);
     for version in [NEW, newest] {
         machines = switch_all(machines, version, &[2, 3]).await;
         begin(&machines).await;
-        done(&machines[0].node, event(version.to_string())).await;
+        commit(&machines[0].node, event(version.to_string())).await;
     }
 
     let back = restart(off).await;
     let leads = leader(&nodes(&machines)).await;
     eventually("it is known to be older", || leads.older_members() == [1].into()).await;
     assert!(matches!(back.node.propose(event("old"), soon()).await, Err(ProposeError::NoLeader(_))));
-    assert!(matches!(back.node.call(2, "echo", Bytes::new(), PATIENCE).await, Err(CallError::Failed(_))));
+    assert!(matches!(back.node.call(2, "echo", Bytes::new(), TIMEOUT).await, Err(CallError::Failed(_))));
     assert_eq!(events(&state(&back.node)), BTreeSet::new());
     let client = HomeClient::open(&back.data()).unwrap();
     assert!(client.call_leader("echo", Bytes::new(), soon()).await.is_err(), "its guard gets no lease");
+
     let standing = client.standing(2, deadline()).await.unwrap().unwrap();
     assert_eq!((standing.version, standing.has_begun), (newest, true));
-    assert!(leads.call(1, "upgrade", Bytes::new(), PATIENCE).await.is_ok());
+    assert!(leads.call(1, "upgrade", Bytes::new(), TIMEOUT).await.is_ok());
 
     machines.push(switch(back, newest, &[]).await);
     begin(&machines).await;
-    same_states(&nodes(&machines)).await;
+    wait_for_same_states(&nodes(&machines)).await;
     eventually("none is older", || nodes(&machines).iter().all(|node| node.older_members().is_empty())).await;
-    shut_all(machines).await;
+    shut_down_all(machines).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_only_voter_whose_disk_is_put_back_to_before_an_upgrade_does_not_lead() {
     let voter = new_home(None).await;
     let other = add(&voter.node, "bureau", false, None).await;
-    same_states(&[&voter.node, &other.node]).await;
+    wait_for_same_states(&[&voter.node, &other.node]).await;
+
     voter.node.shutdown().await;
     let data = voter.data();
     let image = voter.dir.path().join("image");
@@ -146,6 +150,7 @@ async fn an_only_voter_whose_disk_is_put_back_to_before_an_upgrade_does_not_lead
 
     let mut machines = switch_all(vec![voter, other], NEW, &[1, 2]).await;
     begin(&machines).await;
+
     let voter = machines.remove(0);
     voter.node.shutdown().await;
     std::fs::remove_dir_all(&data).unwrap();
@@ -153,7 +158,7 @@ async fn an_only_voter_whose_disk_is_put_back_to_before_an_upgrade_does_not_lead
 
     machines.push(restart(voter).await);
     eventually("it refuses to lead", || machines[1].node.rolled_back_disk_warning().is_some()).await;
-    shut_all(machines).await;
+    shut_down_all(machines).await;
 }
 
 /// All members crash around the moment of the `Begin`. Each then goes back unless its own disk forbids that.
@@ -164,8 +169,9 @@ async fn crashes_at_the_begin_lose_nothing_and_leave_one_version() {
     let mut present = OLD;
     let mut acknowledged = BTreeSet::new();
     for attempt in 0..3 {
-        done(&machines[attempt].node, event(attempt.to_string())).await;
+        commit(&machines[attempt].node, event(attempt.to_string())).await;
         acknowledged.insert(attempt.to_string());
+
         let next = present.next(FORMAT);
         machines = switch_all(machines, next, &[1, 2, 3]).await;
         leader(&nodes(&machines)).await;
@@ -186,14 +192,16 @@ async fn crashes_at_the_begin_lose_nothing_and_leave_one_version() {
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         }
+
         if is_committed(&machines) {
             present = next;
             machines = switch_all(machines, next, &[]).await;
             begin(&machines).await;
         }
-        done(&machines[0].node, event("maybe")).await;
-        same_states(&nodes(&machines)).await;
+
+        commit(&machines[0].node, event("maybe")).await;
+        wait_for_same_states(&nodes(&machines)).await;
         assert!(events(&state(&machines[0].node)).is_superset(&acknowledged));
     }
-    shut_all(machines).await;
+    shut_down_all(machines).await;
 }

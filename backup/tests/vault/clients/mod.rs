@@ -4,7 +4,7 @@
 mod recorder;
 mod session;
 
-use crate::fixture::{PATIENCE, START_MS, V2, home, terms};
+use crate::fixture::{START_MS, TIMEOUT, V2, home, terms};
 use crate::restic::{run, run_successfully};
 use crate::restic_process::until;
 use recorder::UploadFault;
@@ -56,157 +56,176 @@ client!(restic_0_18, "restic-0.18");
 client!(restic_newest, "restic-newest", ignore = "no stable Debian has it: make test TIER=newest-restic");
 client!(rustic, "rustic", ignore = "it is built from source: make test TIER=rustic");
 
-/// That there was an answer, and each had this status.
+/// Asserts that there was a response, and that each response had this status.
 #[track_caller]
 fn assert_all(statuses: &[u16], wanted: u16) {
     assert!(!statuses.is_empty() && statuses.iter().all(|status| *status == wanted), "{statuses:?}");
 }
 
 async fn credentials_come_first(client: &str) {
-    let it = Session::new(client).await;
-    it.vault.vault.lend(&home("carol"), terms()).unwrap();
-    for url in [it.url("nobody/mail"), it.url("carol/mail")] {
-        it.fails(&url, &["backup", "."]).await;
-        assert_all(&it.recorder.statuses("HEAD", "/config"), 401);
+    let session = Session::new(client).await;
+    session.vault.vault.lend(&home("carol"), terms()).unwrap();
+    for url in [session.url("nobody/mail"), session.url("carol/mail")] {
+        session.fails(&url, &["backup", "."]).await;
+        assert_all(&session.recorder.statuses("HEAD", "/config"), 401);
     }
-    assert!(it.stored("data").is_empty());
+    assert!(session.stored("data").is_empty());
 }
 
 async fn a_folder_too_deep_is_not_found(client: &str) {
-    let it = Session::new(client).await;
-    it.fails(&it.url("bob/one/two"), &["init"]).await;
-    assert_all(&it.recorder.statuses("POST", "/two/"), 404);
-    assert!(!it.vault.folder("repo/one").exists());
+    let session = Session::new(client).await;
+    session.fails(&session.url("bob/one/two"), &["init"]).await;
+    assert_all(&session.recorder.statuses("POST", "/two/"), 404);
+    assert!(!session.vault.folder("repo/one").exists());
 }
 
 async fn a_repository_is_created_on_request(client: &str) {
-    let it = Session::new(client).await;
+    let session = Session::new(client).await;
     // As after an `init` that was interrupted.
-    assert_eq!(it.vault.ask("POST", "/bob/notes/?create=true", b"").await.status, 200);
-    let url = it.url("bob/notes");
-    run_successfully(it.command(&url, &["init"])).await;
-    assert_all(&it.recorder.statuses("POST", "?create=true"), 200);
-    assert_all(&it.recorder.statuses("POST", "/config"), 200);
-    run_successfully(it.command(&url, &["snapshots"])).await;
+    assert_eq!(session.vault.request("POST", "/bob/notes/?create=true", b"").await.status, 200);
+    let url = session.url("bob/notes");
+    run_successfully(session.command(&url, &["init"])).await;
+    assert_all(&session.recorder.statuses("POST", "?create=true"), 200);
+    assert_all(&session.recorder.statuses("POST", "/config"), 200);
+    run_successfully(session.command(&url, &["snapshots"])).await;
 }
 
 async fn a_config_is_never_replaced(client: &str) {
-    let it = Session::new(client).await;
-    it.fails(&it.url(MAIL), &["init"]).await;
-    assert_all(&it.recorder.statuses("HEAD", "/config"), 200);
-    assert_eq!(it.vault.get("/bob/mail/config").await.body, CONFIG);
+    let session = Session::new(client).await;
+    session.fails(&session.url(MAIL), &["init"]).await;
+    assert_all(&session.recorder.statuses("HEAD", "/config"), 200);
+    assert_eq!(session.vault.get("/bob/mail/config").await.body, CONFIG);
 }
 
 async fn lists_have_sizes_and_no_stray_files(client: &str) {
-    let it = Session::new(client).await;
-    assert_eq!(it.succeeds(&["list", "packs"]).await.trim(), "");
-    it.succeeds(&["backup", "."]).await;
-    let packs = it.stored("data");
+    let session = Session::new(client).await;
+    assert_eq!(session.succeeds(&["list", "packs"]).await.trim(), "");
+    session.succeeds(&["backup", "."]).await;
+    let packs = session.stored("data");
     for stray in ["data/ab/stray", "index/stray", "keys/stray", "snapshots/stray"] {
-        fs::write(it.vault.folder("repo/mail").join(stray), "no blob").unwrap();
+        fs::write(session.vault.folder("repo/mail").join(stray), "no blob").unwrap();
     }
-    let listed = it.succeeds(&["list", "packs"]).await;
+
+    let listed = session.succeeds(&["list", "packs"]).await;
     assert_eq!(listed.lines().count(), packs.len(), "{listed}");
     assert!(
         packs.iter().all(|pack| listed.contains(pack.file_name().unwrap().to_str().unwrap())),
         "{listed}"
     );
-    assert_eq!(it.recorder.seen("GET", "/data/")[0].answer_type.as_deref(), Some(V2));
+    assert_eq!(session.recorder.seen("GET", "/data/")[0].response_type.as_deref(), Some(V2));
+
     // It compares the listed sizes with the index.
-    it.succeeds(&["check"]).await;
+    session.succeeds(&["check"]).await;
 }
 
 async fn what_exists_has_its_length_and_what_is_missing_is_noticed(client: &str) {
-    let it = Session::backed_up(client).await;
-    assert_eq!(it.recorder.seen("HEAD", "/config")[0].answer_length, Some(CONFIG.len() as u64));
-    it.fails(&it.url("bob/notes"), &["snapshots"]).await;
-    assert_all(&it.recorder.statuses("HEAD", "/config"), 404);
-    let largest = it.stored("data").into_iter().max_by_key(|pack| pack.metadata().unwrap().len());
+    let session = Session::backed_up(client).await;
+    assert_eq!(session.recorder.seen("HEAD", "/config")[0].response_length, Some(CONFIG.len() as u64));
+
+    session.fails(&session.url("bob/notes"), &["snapshots"]).await;
+    assert_all(&session.recorder.statuses("HEAD", "/config"), 404);
+
+    let largest = session.stored("data").into_iter().max_by_key(|pack| pack.metadata().unwrap().len());
     fs::remove_file(largest.unwrap()).unwrap();
-    it.fails(&it.url(MAIL), &["check"]).await;
+    session.fails(&session.url(MAIL), &["check"]).await;
 }
 
 async fn a_part_of_a_pack_is_read_alone(client: &str) {
-    let it = Session::backed_up(client).await;
-    let args: &[&str] = if it.is_rustic { &["dump", "latest:cur/1"] } else { &["dump", "latest", "cur/1"] };
-    let dumped = run(it.command(&it.url(MAIL), args)).await;
-    let wanted = fs::read(it.mail.join("cur/1")).unwrap();
+    let session = Session::backed_up(client).await;
+    let args: &[&str] =
+        if session.is_rustic { &["dump", "latest:cur/1"] } else { &["dump", "latest", "cur/1"] };
+    let dumped = run(session.command(&session.url(MAIL), args)).await;
+    let wanted = fs::read(session.mail.join("cur/1")).unwrap();
     assert!(dumped.stdout == wanted, "{}", String::from_utf8_lossy(&dumped.stderr));
-    assert_all(&it.recorder.statuses("GET", "/data/"), 206);
-    let read: u64 = it.recorder.seen("GET", "/data/").iter().map(|part| part.answer_length.unwrap()).sum();
+
+    assert_all(&session.recorder.statuses("GET", "/data/"), 206);
+    let read: u64 =
+        session.recorder.seen("GET", "/data/").iter().map(|part| part.response_length.unwrap()).sum();
     assert!(read < 2 * wanted.len() as u64, "{read} bytes");
 }
 
 async fn an_upload_that_was_changed_is_not_kept(client: &str) {
-    let it = Session::new(client).await;
-    it.recorder.spoil(UploadFault::ChangedByte);
+    let session = Session::new(client).await;
+    session.recorder.spoil(UploadFault::ChangedByte);
+
     // restic sends the pack again; rustic gives up after any status from 400 to 499.
-    let done = run(it.command(&it.url(MAIL), &["backup", "."])).await;
-    assert!(it.recorder.statuses("POST", "/data/").contains(&400));
-    assert!(done.status.success() || it.is_rustic, "{}", String::from_utf8_lossy(&done.stderr));
-    it.vault.assert_no_temporary_files().await;
-    for pack in it.stored("data") {
+    let done = run(session.command(&session.url(MAIL), &["backup", "."])).await;
+    assert!(session.recorder.statuses("POST", "/data/").contains(&400));
+    assert!(done.status.success() || session.is_rustic, "{}", String::from_utf8_lossy(&done.stderr));
+
+    session.vault.assert_no_temporary_files().await;
+    for pack in session.stored("data") {
         assert!(pack.ends_with(BlobName::of(&fs::read(&pack).unwrap()).to_string()), "{pack:?}");
     }
-    it.succeeds(&["backup", "."]).await;
-    it.succeeds(&["check", "--read-data"]).await;
+
+    session.succeeds(&["backup", "."]).await;
+    session.succeeds(&["check", "--read-data"]).await;
 }
 
 async fn an_upload_whose_answer_was_lost_can_be_repeated(client: &str) {
-    let it = Session::new(client).await;
-    it.recorder.spoil(UploadFault::LostAnswer);
-    it.succeeds(&["backup", "."]).await;
-    let statuses = it.recorder.statuses("POST", "/data/");
+    let session = Session::new(client).await;
+    session.recorder.spoil(UploadFault::LostAnswer);
+    session.succeeds(&["backup", "."]).await;
+    let statuses = session.recorder.statuses("POST", "/data/");
     assert_all(&statuses, 200);
-    assert_eq!(statuses.len(), it.stored("data").len() + 1);
-    it.restores(&it.url(MAIL)).await;
+    assert_eq!(statuses.len(), session.stored("data").len() + 1);
+    session.restores(&session.url(MAIL)).await;
 }
 
 async fn the_quota_holds_with_and_without_a_length(client: &str) {
-    let it = Session::new(client).await;
+    let session = Session::new(client).await;
     let mut small = terms();
     small.quota = 2 << 20;
-    it.vault.vault.lend(&home("bob"), small).unwrap();
-    it.is_refused(&["backup", "."], "POST", "/data/", 507).await;
-    assert!(it.recorder.seen("POST", "/data/").iter().all(|upload| upload.is_chunked == it.is_rustic));
-    it.vault.assert_no_temporary_files().await;
-    let stored: u64 = it.stored("data").iter().map(|pack| pack.metadata().unwrap().len()).sum();
+    session.vault.vault.lend(&home("bob"), small).unwrap();
+
+    session.is_refused(&["backup", "."], "POST", "/data/", 507).await;
+    assert!(
+        session.recorder.seen("POST", "/data/").iter().all(|upload| upload.is_chunked == session.is_rustic)
+    );
+    session.vault.assert_no_temporary_files().await;
+    let stored: u64 = session.stored("data").iter().map(|pack| pack.metadata().unwrap().len()).sum();
     assert!(stored <= 2 << 20, "{stored} bytes");
-    it.vault.vault.lend(&home("bob"), terms()).unwrap();
-    it.succeeds(&["backup", "."]).await;
-    it.restores(&it.url(MAIL)).await;
+
+    session.vault.vault.lend(&home("bob"), terms()).unwrap();
+    session.succeeds(&["backup", "."]).await;
+    session.restores(&session.url(MAIL)).await;
 }
 
 async fn snapshots_cannot_be_deleted(client: &str) {
-    let it = Session::backed_up(client).await;
-    let snapshots = it.stored("snapshots");
+    let session = Session::backed_up(client).await;
+    let snapshots = session.stored("snapshots");
     let id = snapshots[0].file_name().unwrap().to_str().unwrap();
-    it.is_refused(&["forget", id], "DELETE", "/snapshots/", 403).await;
-    assert_eq!(it.stored("snapshots"), snapshots);
+    session.is_refused(&["forget", id], "DELETE", "/snapshots/", 403).await;
+    assert_eq!(session.stored("snapshots"), snapshots);
 }
 
 async fn locks_come_and_go_and_a_read_only_view_needs_no_flag(client: &str) {
-    let it = Session::backed_up(client).await;
+    let session = Session::backed_up(client).await;
     // rustic takes no locks.
-    if !it.is_rustic {
-        assert_all(&it.recorder.statuses("POST", "/locks/"), 200);
-        assert_all(&it.recorder.statuses("DELETE", "/locks/"), 200);
+    if !session.is_rustic {
+        assert_all(&session.recorder.statuses("POST", "/locks/"), 200);
+        assert_all(&session.recorder.statuses("DELETE", "/locks/"), 200);
     }
-    assert!(it.stored("locks").is_empty());
-    it.vault.advance_clock(Duration::from_secs(3600));
-    it.vault.save("mail/index", b"garbage of a hacked home").await;
-    it.restores(&it.url(&format!("bob/-/as-of/{}/mail", START_MS / 1000 + 60))).await;
+    assert!(session.stored("locks").is_empty());
+
+    session.vault.advance_clock(Duration::from_secs(3600));
+    session.vault.save("mail/index", b"garbage of a hacked home").await;
+    session.restores(&session.url(&format!("bob/-/as-of/{}/mail", START_MS / 1000 + 60))).await;
 }
 
 /// The clients speak plain HTTP/1.1 to a forwarder, which has the home's certificate.
 async fn it_works_over_mutual_tls(client: &str) {
-    let it = Session::new(client).await;
+    let session = Session::new(client).await;
     let alice = Kit::generate().unwrap().transport().unwrap();
     let bob = Kit::generate().unwrap();
-    let [config, data, sockets] = ["config", "data", "run"].map(|name| it.dir.path().join(name));
+    let config = session.dir.path().join("config");
+    let data = session.dir.path().join("data");
+    let sockets = session.dir.path().join("run");
     for folder in [&config, &data, &sockets] {
         fs::create_dir(folder).unwrap();
     }
+
+    // Alice's vault process lends space to bob.
     let friend = FriendConfig {
         transport: bob.transport().unwrap().public(),
         key: bob.signer().unwrap().public(),
@@ -226,23 +245,27 @@ async fn it_works_over_mutual_tls(client: &str) {
         vault_process::run(places, std::future::pending()).await.unwrap();
     });
     until("the vault listens", || std::net::TcpStream::connect(listen).is_ok()).await;
+
+    // Bob's client reaches the vault through a forwarder.
     let own = OwnCertificate::new(&bob.transport().unwrap(), 1).unwrap();
     let forwarder =
-        Forwarder::open(vec![listen.to_string()], own, Pin::Key(alice.public()), PATIENCE).await.unwrap();
+        Forwarder::open(vec![listen.to_string()], own, Pin::Key(alice.public()), TIMEOUT).await.unwrap();
     create(forwarder.at()).await;
     let url = format!("rest:http://{}/{MAIL}/", forwarder.at());
-    run_successfully(it.command(&url, &["backup", "."])).await;
-    it.restores(&url).await;
+    run_successfully(session.command(&url, &["backup", "."])).await;
+    session.restores(&url).await;
 }
 
 async fn forged_snapshots_push_none_out_of_a_time_span(client: &str) {
-    let it = Session::backed_up(client).await;
-    let real = it.stored("snapshots").remove(0);
-    fs::write(it.mail.join("cur/0"), "forged").unwrap();
-    it.succeeds(&["backup", "."]).await;
-    it.succeeds(&["forget", "--keep-within", "2d"]).await;
-    assert!(it.recorder.seen("DELETE", "/snapshots/").is_empty());
+    let session = Session::backed_up(client).await;
+    let real = session.stored("snapshots").remove(0);
+
+    fs::write(session.mail.join("cur/0"), "forged").unwrap();
+    session.succeeds(&["backup", "."]).await;
+    session.succeeds(&["forget", "--keep-within", "2d"]).await;
+    assert!(session.recorder.seen("DELETE", "/snapshots/").is_empty());
+
     let name = real.file_name().unwrap().to_str().unwrap();
-    it.is_refused(&["forget", "--keep-last", "1"], "DELETE", name, 403).await;
+    session.is_refused(&["forget", "--keep-last", "1"], "DELETE", name, 403).await;
     assert!(real.exists());
 }

@@ -1,4 +1,4 @@
-//! An HTTP proxy before a vault that records each request with its answer, and can spoil the upload of a pack.
+//! An HTTP proxy in front of a vault that records each request with its response, and can spoil the upload of a pack.
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Either, Full};
@@ -15,15 +15,15 @@ use std::sync::Arc;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
 
-/// A request and its answer.
+/// A request and its response.
 #[derive(Debug, Clone)]
 pub struct Exchange {
     pub method: String,
     pub path: String,
     pub is_chunked: bool,
     pub status: u16,
-    pub answer_type: Option<String>,
-    pub answer_length: Option<u64>,
+    pub response_type: Option<String>,
+    pub response_length: Option<u64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,7 +58,7 @@ impl Recorder {
         Self { at, task: tokio::spawn(accept(listener, vault, recording.clone())), recording }
     }
 
-    /// The next upload of a pack has this fault.
+    /// Makes the next upload of a pack suffer this fault.
     pub fn spoil(&self, fault: UploadFault) {
         self.recording.lock().fault = Some(fault);
     }
@@ -73,7 +73,7 @@ impl Recorder {
         recording.exchanges.iter().filter(|e| e.method == method && e.path.contains(part)).cloned().collect()
     }
 
-    /// The statuses of their answers.
+    /// The response statuses of the requests with this method whose path contains `part`.
     pub fn statuses(&self, method: &str, part: &str) -> Vec<u16> {
         self.seen(method, part).iter().map(|exchange| exchange.status).collect()
     }
@@ -84,13 +84,13 @@ async fn accept(listener: TcpListener, vault: SocketAddr, recording: Arc<Mutex<R
     loop {
         let (stream, _) = listener.accept().await.unwrap();
         let recording = recording.clone();
-        let service = service_fn(move |request| pass_on(request, vault, recording.clone()));
+        let service = service_fn(move |request| forward(request, vault, recording.clone()));
         served.spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
     }
 }
 
-/// An error closes the client's connection.
-async fn pass_on(
+/// Forwards a request to the vault and records the exchange. An error closes the client's connection.
+async fn forward(
     request: Request<Incoming>,
     vault: SocketAddr,
     recording: Arc<Mutex<Recording>>,
@@ -99,6 +99,7 @@ async fn pass_on(
     let method = parts.method.to_string();
     let path = parts.uri.to_string();
     let is_chunked = parts.headers.contains_key(TRANSFER_ENCODING);
+
     let is_pack = method == "POST" && path.contains("/data/");
     let fault = if is_pack { recording.lock().fault.take() } else { None };
     let body: Either<Incoming, Full<Bytes>> = if fault == Some(UploadFault::ChangedByte) {
@@ -108,20 +109,23 @@ async fn pass_on(
     } else {
         Either::Left(body)
     };
+
     let stream = TokioIo::new(TcpStream::connect(vault).await?);
     let (mut sender, connection) = handshake(stream).await.map_err(std::io::Error::other)?;
     tokio::spawn(connection);
-    let answer =
+    let response =
         sender.send_request(Request::from_parts(parts, body)).await.map_err(std::io::Error::other)?;
-    let header = |name| answer.headers().get(name).map(|value| value.to_str().unwrap().to_owned());
-    let answer_type = header(CONTENT_TYPE);
+
+    let header = |name| response.headers().get(name).map(|value| value.to_str().unwrap().to_owned());
+    let response_type = header(CONTENT_TYPE);
     let length = header(CONTENT_LENGTH);
-    let status = answer.status().as_u16();
-    let answer_length = length.map(|length| length.parse().unwrap());
-    let exchange = Exchange { method, path, is_chunked, status, answer_type, answer_length };
+    let status = response.status().as_u16();
+    let response_length = length.map(|length| length.parse().unwrap());
+    let exchange = Exchange { method, path, is_chunked, status, response_type, response_length };
     recording.lock().exchanges.push(exchange);
+
     if fault == Some(UploadFault::LostAnswer) {
         return Err(std::io::Error::other("the answer is lost"));
     }
-    Ok(answer)
+    Ok(response)
 }

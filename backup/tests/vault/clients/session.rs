@@ -1,7 +1,7 @@
 //! One real client with bob's mail, a vault, and a recorder between them.
 
 use super::recorder::Recorder;
-use crate::fixture::{VaultFixture, ask, terms};
+use crate::fixture::{VaultFixture, send_request, terms};
 use crate::restic::{assert_same_files, mail, run, run_successfully};
 use crate::restic_process::{KEY, until};
 use std::net::SocketAddr;
@@ -14,7 +14,8 @@ use tokio::process::Command;
 /// The repository's path in the vault.
 pub const MAIL: &str = "bob/mail";
 
-/// The two files of an empty repository for `KEY`. Its scrypt is cheap: that of `init` takes each command half a second.
+/// The key file of an empty repository for `KEY`. Its scrypt cost is low, because with the cost that `init` chooses
+/// each command takes half a second.
 const KEY_FILE: &[u8] = include_bytes!("key.json");
 pub const CONFIG: &[u8] = include_bytes!("config");
 
@@ -32,17 +33,18 @@ pub async fn create(at: SocketAddr) {
     let key = format!("keys/{}", BlobName::of(KEY_FILE));
     for (name, content) in [("?create=true", &b""[..]), (key.as_str(), KEY_FILE), ("config", CONFIG)] {
         let path = format!("/{MAIL}/{name}");
-        assert_eq!(ask(at, "POST", &path, &[], content).await.status, 200);
+        assert_eq!(send_request(at, "POST", &path, &[], content).await.status, 200);
     }
 }
 
 impl Session {
-    /// With an empty repository. `client` is a name of `scripts/program`.
+    /// Starts a session with an empty repository. `client` is a name that `scripts/program` knows.
     pub async fn new(client: &str) -> Self {
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/program");
-        let found = Command::new(script).arg(client).output().await.unwrap();
-        assert!(found.status.success(), "{}", String::from_utf8_lossy(&found.stderr));
-        let program = String::from_utf8(found.stdout).unwrap().trim_end().to_owned();
+        let output = Command::new(script).arg(client).output().await.unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let program = String::from_utf8(output.stdout).unwrap().trim_end().to_owned();
+
         let vault = VaultFixture::with(terms(), |settings| settings.io_timeout *= 10).await;
         create(vault.at).await;
         let recorder = Recorder::before(vault.at).await;
@@ -50,7 +52,7 @@ impl Session {
         Self { vault, recorder, mail: mail(dir.path(), 3), dir, is_rustic: client == "rustic", program }
     }
 
-    /// With one backup.
+    /// Starts a session whose repository has one backup.
     pub async fn backed_up(client: &str) -> Self {
         let session = Self::new(client).await;
         session.succeeds(&["backup", "."]).await;
@@ -102,7 +104,10 @@ impl Session {
     pub async fn restores(&self, url: &str) {
         let target = tempfile::tempdir_in(self.dir.path()).unwrap();
         let mut command = self.command(url, &["restore", "latest"]);
-        command.args((!self.is_rustic).then_some("--target")).arg(target.path());
+        if !self.is_rustic {
+            command.arg("--target");
+        }
+        command.arg(target.path());
         run_successfully(command).await;
         assert_same_files(&self.mail, target.path());
     }

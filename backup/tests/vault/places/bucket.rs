@@ -2,7 +2,7 @@
 
 use super::bucket_server::{BucketServer, Usage};
 use super::{Owner, foreign_paths};
-use crate::job::{clock, keep_clear_of_midnight, why};
+use crate::job::{clock, failure_of, keep_clear_of_midnight};
 use crate::restic_process::backup;
 use crate::tie_breaker::{KEY, play_rounds};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +22,7 @@ async fn prepared_bucket() -> (BucketServer, Owner) {
     (server, owner)
 }
 
-/// Makes the lists of mail's packs longer by so many objects.
+/// Adds `count` objects to the lists of mail's packs.
 fn pad(server: &BucketServer, count: usize) {
     let keys = (0..count).map(|number| format!("my home/thermidor/mail/data/padding/{number}"));
     server.contents().objects.extend(keys.map(|key| (key, "foreign".into())));
@@ -83,6 +83,7 @@ async fn five_hourly_services_stay_within_a_free_day_at_backblaze() {
         (whole_restore, (256u64 << 20).div_ceil(restored)),
         (partial_restore, 4),
     ];
+
     let total = |of: fn(&Usage) -> u64| day.iter().map(|(usage, times)| of(usage) * times).sum::<u64>();
     let reads = total(|it| it.reads);
     let lists = total(|it| it.lists);
@@ -101,8 +102,10 @@ async fn a_reached_cap_is_named_and_is_no_damage() {
         Some("Cannot download file, download bandwidth or transaction (Class B) cap exceeded.");
     assert!(matches!(owner.try_to_back_up(&record, clock()).await, Err(PlaceError::CapReached(_))));
     let audited = owner.job(&open).audit(&record, clock).await;
-    assert_eq!(why(&audited).1, FailureEnds::ByItself);
-    assert!(matches!(open.last_error(), Some(PlaceError::CapReached(words)) if words.contains("Class B")));
+    assert_eq!(failure_of(&audited).1, FailureEnds::ByItself);
+    assert!(
+        matches!(open.last_error(), Some(PlaceError::CapReached(message)) if message.contains("Class B"))
+    );
 
     server.contents().cap = Some("Access Denied");
     assert!(
@@ -128,8 +131,8 @@ async fn the_daily_sample_finds_damage_and_the_next_backup_does_not_forget_it() 
     }
 
     let damaged = owner.try_to_back_up(&record, clock()).await.unwrap();
-    assert!(why(&damaged).0.contains("`thermidor backup repair mail --at alice`"), "{damaged:?}");
-    assert_eq!(why(&owner.try_to_back_up(&damaged, clock()).await.unwrap()).1, FailureEnds::ByAPerson);
+    assert!(failure_of(&damaged).0.contains("`thermidor backup repair mail --at alice`"), "{damaged:?}");
+    assert_eq!(failure_of(&owner.try_to_back_up(&damaged, clock()).await.unwrap()).1, FailureEnds::ByAPerson);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -155,7 +158,7 @@ async fn the_first_backup_of_a_week_checks_the_structure_of_all_others_in_a_buck
 
     let same_week = owner.back_up(&first, week_start - HOUR).await;
     let next_week = owner.try_to_back_up(&same_week, week_start).await.unwrap();
-    assert!(why(&next_week).0.contains("`thermidor backup repair mail --at alice`"), "{next_week:?}");
+    assert!(failure_of(&next_week).0.contains("`thermidor backup repair mail --at alice`"), "{next_week:?}");
     assert_eq!(next_week.proven, same_week.proven);
 }
 
@@ -179,8 +182,9 @@ async fn a_busy_bucket_with_object_lock_short_pages_and_foreign_objects_works() 
             foreign.extend(paths.map(|path| format!("{folder}/{path}")));
         }
         contents.objects.extend(foreign.iter().map(|key| (key.clone(), "foreign".into())));
-        contents.busy_every = Some(50);
+        contents.busy_interval = Some(50);
     };
+
     owner.back_up_around(disturb).await;
     assert!(foreign.iter().all(|key| server.contents().objects.contains_key(key)));
 }

@@ -35,18 +35,18 @@ pub struct Usage {
 pub struct Contents {
     pub objects: BTreeMap<String, Bytes>,
     pub usage: Usage,
-    /// `None` is a thousand.
+    /// The most objects in a page of a list. `None` means a thousand.
     pub page_size: Option<usize>,
     /// Lists are in the order of the keys' hashes.
     pub is_unsorted: bool,
-    /// The words with which reads are refused.
+    /// The message with which reads are refused.
     pub cap: Option<&'static str>,
     pub keeps_versions: bool,
     /// The key may not read the bucket's settings.
     pub hides_settings: bool,
     pub has_object_lock: bool,
-    /// Every so many requests are answered with 503.
-    pub busy_every: Option<u64>,
+    /// One in this many requests gets a 503.
+    pub busy_interval: Option<u64>,
     requests: u64,
     tls: Option<TlsAcceptor>,
 }
@@ -80,12 +80,12 @@ impl BucketServer {
         self.contents.lock()
     }
 
-    /// What was used since the last call.
+    /// Returns the usage since the last call.
     pub fn take_usage(&self) -> Usage {
         std::mem::take(&mut self.contents().usage)
     }
 
-    /// From now on it shows a new self-signed certificate, of an authority and for another name.
+    /// Makes the server show a new self-signed certificate, of an authority and for another name.
     pub fn get_new_certificate(&self) -> Fingerprint {
         let key = rcgen::KeyPair::generate().unwrap();
         let mut params = rcgen::CertificateParams::new(["nas".to_owned()]).unwrap();
@@ -101,14 +101,14 @@ impl BucketServer {
     }
 }
 
-/// A client may hang up at any time.
+/// Serves one connection. A client may hang up at any time.
 async fn serve(stream: TcpStream, contents: Arc<Mutex<Contents>>) -> anyhow::Result<()> {
     stream.set_nodelay(true)?;
     let tls = contents.lock().tls.clone();
     let service = service_fn(|request: Request<Incoming>| async {
         let (parts, body) = request.into_parts();
         let body = body.collect().await?.to_bytes();
-        Ok::<_, hyper::Error>(contents.lock().answer(&parts, body))
+        Ok::<_, hyper::Error>(contents.lock().respond(&parts, body))
     });
 
     match tls {
@@ -132,7 +132,7 @@ fn refusal(status: u16, code: &str, message: &str) -> Reply {
 }
 
 impl Contents {
-    fn answer(&mut self, request: &Parts, body: Bytes) -> Reply {
+    fn respond(&mut self, request: &Parts, body: Bytes) -> Reply {
         let decoded = |text| percent_encoding::percent_decode_str(text).decode_utf8().unwrap().into_owned();
         let pairs =
             request.uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.split_once('='));
@@ -145,7 +145,7 @@ impl Contents {
         };
 
         self.requests += 1;
-        if self.busy_every.is_some_and(|every| self.requests.is_multiple_of(every)) {
+        if self.busy_interval.is_some_and(|interval| self.requests.is_multiple_of(interval)) {
             return refusal(503, "ServiceUnavailable", "no tomes available");
         }
         if query.contains_key("versionId") {
@@ -153,7 +153,7 @@ impl Contents {
         }
 
         match request.method.as_str() {
-            "GET" if key.is_empty() => self.about_bucket(&query),
+            "GET" if key.is_empty() => self.describe_bucket(&query),
             "GET" | "HEAD" => self.read(&key, header("range")),
             "PUT" if header("content-length").is_none() => refusal(411, "MissingContentLength", ""),
             "PUT" if header("x-amz-content-sha256") != Some(&BlobName::of(&body).to_string()) => {
@@ -185,8 +185,8 @@ impl Contents {
 
     fn read(&mut self, key: &str, range: Option<&str>) -> Reply {
         self.usage.reads += 1;
-        if let Some(words) = self.cap {
-            return refusal(403, "AccessDenied", words);
+        if let Some(message) = self.cap {
+            return refusal(403, "AccessDenied", message);
         }
         let Some(object) = self.objects.get(key) else { return refusal(404, "NoSuchKey", "Key not found") };
 
@@ -200,7 +200,7 @@ impl Contents {
         reply(status, part)
     }
 
-    fn about_bucket(&mut self, query: &BTreeMap<&str, String>) -> Reply {
+    fn describe_bucket(&mut self, query: &BTreeMap<&str, String>) -> Reply {
         self.usage.lists += 1;
         if query.contains_key("versioning") {
             let status = if self.keeps_versions { "<Status>Enabled</Status>" } else { "" };
@@ -220,8 +220,9 @@ impl Contents {
                 .filter(|(key, _)| key.starts_with(&query["prefix"]) && Some(rank(key)) > after),
         );
         page.sort_by_cached_key(|(key, _)| rank(key));
-        let asked = query.get("max-keys").map_or(1000, |count| count.parse().unwrap());
-        let count = self.page_size.unwrap_or(1000).min(asked);
+
+        let max_keys = query.get("max-keys").map_or(1000, |count| count.parse().unwrap());
+        let count = self.page_size.unwrap_or(1000).min(max_keys);
         let is_truncated = page.len() > count;
         page.truncate(count);
 

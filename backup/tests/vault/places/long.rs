@@ -37,7 +37,7 @@ fn shell(dir: &Path, script: &str) -> Command {
 }
 
 impl SftpServer {
-    /// It has one user, whose name is a mail address.
+    /// Starts a server with one user, whose name is a mail address.
     fn start(sftp_options: &str) -> Self {
         Self::start_under("", sftp_options)
     }
@@ -63,6 +63,7 @@ impl SftpServer {
                -o AuthorizedKeysFile=$PWD/marie.pub -o 'Subsystem=sftp internal-sftp {sftp_options}' 2>>log",
             program.trim()
         );
+
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let server = Self { port: listener.local_addr().unwrap().port(), connections: Arc::default(), dir };
         let dir = server.dir.path().to_owned();
@@ -96,6 +97,7 @@ fn accept(stream: TcpStream, mut sshd: Command, connections: Arc<Mutex<Connectio
     if connections.lock().open >= CONNECTIONS_MAX {
         return;
     }
+
     let socket = || OwnedFd::from(stream.try_clone().unwrap());
     let mut process = sshd.stdin(socket()).stdout(socket()).spawn().unwrap();
     connections.lock().open += 1;
@@ -133,6 +135,7 @@ async fn all_uploads_to_a_server_share_two_connections_and_go_on_when_one_breaks
         }
         server.connections.lock().streams[1].shutdown(Shutdown::Both).unwrap();
     };
+
     let (record, ()) = tokio::join!(owners[0].back_up(&records[0], clock()), cut);
     assert_eq!(owners[0].test_restore(&record, u64::MAX).await, record.size.unwrap().bytes);
     assert_eq!(server.connections.lock().streams.len(), 3);

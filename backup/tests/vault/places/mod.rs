@@ -50,15 +50,15 @@ impl Owner {
     }
 
     fn job(&self, server: &PlaceServer) -> VaultJob<'_> {
-        VaultJob { address: server.address(), is_place: true, ..self.bob.round() }
+        VaultJob { address: server.address(), is_place: true, ..self.bob.job() }
     }
 
     fn add_file(&self, name: &str, seed: u64, length: usize) {
         fs::write(self.bob.mail.join(name), random_bytes(seed, length)).unwrap();
     }
 
-    /// If old backups are due to be deleted, only the last of each day stays.
-    async fn try_to_back_up(&self, was: &BackupRecord, taken: u64) -> Result<BackupRecord, PlaceError> {
+    /// Makes a backup. If old backups are due to be deleted, only the last of each day stays.
+    async fn try_to_back_up(&self, previous: &BackupRecord, taken: u64) -> Result<BackupRecord, PlaceError> {
         let server = self.open().await?;
         let progress = watch::Sender::default();
         let files = FrozenFiles {
@@ -76,13 +76,13 @@ impl Owner {
 
         let job = self.job(&server);
         tokio::select! {
-            record = job.back_up_and_tidy(&files, &keep, was, clock) => Ok(record),
+            record = job.back_up_and_tidy(&files, &keep, previous, clock) => Ok(record),
             error = server.wait_for_lasting_error() => Err(error),
         }
     }
 
-    async fn back_up(&self, was: &BackupRecord, taken: u64) -> BackupRecord {
-        let record = self.try_to_back_up(was, taken).await.unwrap();
+    async fn back_up(&self, previous: &BackupRecord, taken: u64) -> BackupRecord {
+        let record = self.try_to_back_up(previous, taken).await.unwrap();
         assert_eq!((&record.failure, record.proven), (&None, Some(taken)));
         record
     }
@@ -111,7 +111,8 @@ impl Owner {
     }
 }
 
-/// What a NAS, a Mac and Windows leave in a folder that has these entries. A Synology repeats their names.
+/// Returns the paths that a NAS, a Mac and Windows leave in a folder that has these entries. A Synology repeats the
+/// names of the entries.
 fn foreign_paths(entries: &[String]) -> Vec<String> {
     let fixed =
         [".DS_Store", "Thumbs.db", "desktop.ini", "lost+found/#1234", "#recycle/desktop.ini", "abc/file"];

@@ -1,7 +1,7 @@
 //! Bob's photos and the vaults of his friends. Each vault is behind a door, which can be closed, can lie, and can record
 //! the vaults' disks after each request that changes one.
 
-use crate::fixture::{ask, home, listen, random_bytes};
+use crate::fixture::{home, listen, random_bytes, send_request};
 use crate::job::clock;
 use crate::restic_process::restic;
 use bytes::Bytes;
@@ -72,7 +72,7 @@ impl Drop for Friend {
     }
 }
 
-/// The vaults' disks after each change, while that is `Some`. Changes wait for one another meanwhile.
+/// The vaults' disks after each change, recorded while this is `Some`. Changes wait for one another meanwhile.
 type Steps = Arc<tokio::sync::Mutex<Option<Vec<Files>>>>;
 
 pub struct Circle {
@@ -139,18 +139,20 @@ impl Circle {
         circle
     }
 
-    /// With vaults that have these files.
+    /// Creates a circle whose vaults have these files.
     pub async fn over(kit: Kit, disks: &Files, record: BackupRecord) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let restic = restic(dir.path()).await;
         let friends = BTreeMap::new();
         let steps = Steps::default();
         let mut circle = Self { kit, restic, friends, record, steps, dir };
+
         write_files(&circle.vaults(), disks);
         for name in FIVE {
-            let has_repository = circle.folder(name).exists();
-            for kind in ["data", "index", "keys", "locks", "snapshots"].iter().filter(|_| has_repository) {
-                fs::create_dir_all(circle.folder(name).join(kind)).unwrap();
+            if circle.folder(name).exists() {
+                for kind in ["data", "index", "keys", "locks", "snapshots"] {
+                    fs::create_dir_all(circle.folder(name).join(kind)).unwrap();
+                }
             }
             circle.add_friend(name).await;
         }
@@ -163,17 +165,19 @@ impl Circle {
         fs::create_dir_all(&root).unwrap();
         let vault = Vault::open(&root, VaultSettings::new(home(name))).unwrap();
         let (direct, serving) = listen(vault.clone(), Caller::Proved(home("bob"))).await;
+
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let at = listener.local_addr().unwrap();
         let door = Arc::new(Mutex::new(Door::Open));
         let served = Arc::default();
-        let keeper = Keeper {
+        let keeper = Doorkeeper {
             direct,
             door: door.clone(),
             served: Arc::clone(&served),
             steps: self.steps.clone(),
             vaults: self.vaults(),
         };
+
         let tasks = [serving, tokio::spawn(keeper.serve(listener))];
         self.friends.insert(name, Friend { vault, door, served, direct, at, tasks });
         self.lend(name, 1 << 30);
@@ -261,6 +265,7 @@ impl Circle {
                 }),
             )
         };
+
         let reached = self.friends.iter().map(access).collect();
         let record = self.spread().clone();
         let folder = Folder::new(FOLDER).unwrap();
@@ -284,8 +289,8 @@ impl Circle {
         }
     }
 
-    /// Returns why the task has failed.
-    fn note(&mut self, record: BackupRecord) -> Option<String> {
+    /// Stores the record of a task, and returns the task's error if it has failed.
+    fn store_record(&mut self, record: BackupRecord) -> Option<String> {
         self.record = record;
         self.record.failure.as_ref().map(|failure| failure.error.clone())
     }
@@ -302,7 +307,7 @@ impl Circle {
         let record = server
             .run(&self.record, clock, self.job(&server).back_up_files(&files, &self.record, clock))
             .await;
-        self.note(record)
+        self.store_record(record)
     }
 
     pub async fn back_up(&mut self) {
@@ -317,7 +322,7 @@ impl Circle {
         let files = frozen(&dir, clock(), false, &progress);
         let job = async { self.job(&server).repair(&files, &self.record, clock).await.0 };
         let record = server.run(&self.record, clock, job).await;
-        self.note(record)
+        self.store_record(record)
     }
 
     /// Deletes all snapshots but the last.
@@ -325,7 +330,7 @@ impl Circle {
         let server = self.open().await;
         let job = async { self.job(&server).forget(Forget::Before(clock()), &[], &self.record, clock).await };
         let record = server.run(&self.record, clock, job).await;
-        self.note(record)
+        self.store_record(record)
     }
 
     pub async fn fill(&mut self) {
@@ -360,9 +365,10 @@ impl Circle {
     }
 }
 
-/// What a vault or a spread backup shows of one kind: names and sizes.
+/// Returns the names and sizes that a vault or a spread backup lists in a folder.
 pub async fn listed(at: SocketAddr, below: &str) -> BTreeMap<String, u64> {
-    let reply = ask(at, "GET", &format!("/bob/{below}/"), &[("Accept", crate::fixture::V2)], b"").await;
+    let reply =
+        send_request(at, "GET", &format!("/bob/{below}/"), &[("Accept", crate::fixture::V2)], b"").await;
     assert_eq!(reply.status, 200, "{below}: {}", reply.text());
     let entries: Vec<serde_json::Value> = serde_json::from_slice(&reply.body).unwrap();
     entries
@@ -372,7 +378,7 @@ pub async fn listed(at: SocketAddr, below: &str) -> BTreeMap<String, u64> {
 }
 
 #[derive(Clone)]
-struct Keeper {
+struct Doorkeeper {
     direct: SocketAddr,
     door: Arc<Mutex<Door>>,
     served: Arc<Mutex<usize>>,
@@ -380,13 +386,13 @@ struct Keeper {
     vaults: PathBuf,
 }
 
-impl Keeper {
+impl Doorkeeper {
     async fn serve(self, listener: TcpListener) {
         loop {
             let stream = listener.accept().await.unwrap().0;
             let keeper = self.clone();
             stream.set_nodelay(true).unwrap();
-            let service = service_fn(move |request| keeper.clone().pass(request));
+            let service = service_fn(move |request| keeper.clone().forward(request));
             tokio::spawn(
                 hyper::server::conn::http1::Builder::new()
                     .serve_connection(hyper_util::rt::TokioIo::new(stream), service),
@@ -394,11 +400,12 @@ impl Keeper {
         }
     }
 
-    async fn pass(self, request: Request<Incoming>) -> io::Result<Response<Full<Bytes>>> {
+    async fn forward(self, request: Request<Incoming>) -> io::Result<Response<Full<Bytes>>> {
         let (parts, body) = request.into_parts();
         let method = parts.method.as_str();
         let path = parts.uri.to_string();
         let is_share = path.contains("/data/") && !path.ends_with('/');
+
         let door = *self.door.lock();
         if door == Door::Closed || door == Door::Breaking && is_share && method == "POST" {
             *self.door.lock() = Door::Closed;
@@ -412,19 +419,22 @@ impl Keeper {
         if door == Door::Failing && is_share {
             return Ok(Response::builder().status(500).body(Full::default()).unwrap());
         }
+
         let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
         if door == Door::Dropping && is_share && method == "POST" {
             return Ok(Response::default());
         }
+
         let header = |name| Some((name, parts.headers.get(name)?.to_str().unwrap()));
         let headers: Vec<_> = ["Accept", "Range"].into_iter().filter_map(header).collect();
         let is_change = method == "POST" && !path.contains("/locks/");
         let mut steps =
             if is_change { Some(self.steps.lock().await).filter(|steps| steps.is_some()) } else { None };
-        let mut reply = ask(self.direct, method, &path, &headers, &body).await;
+        let mut reply = send_request(self.direct, method, &path, &headers, &body).await;
         if let Some(steps) = steps.as_mut().and_then(|steps| steps.as_mut()) {
             steps.push(files_below(&self.vaults));
         }
+
         if is_share && method == "GET" && reply.status < 300 {
             *self.served.lock() += reply.body.len();
             *reply.body.last_mut().unwrap() ^= u8::from(door == Door::Lying);

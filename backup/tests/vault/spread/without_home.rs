@@ -38,6 +38,7 @@ fn every_share_of_every_count_is_that_of_zfec() {
         for k in range(2, 15):\n \
           blocks = [bytes((7 * at * at + 31 * block * at + block) % 256 for at in range(300)) for block in range(k)]\n \
           sys.stdout.buffer.write(b''.join(zfec.Encoder(k, 256).encode(blocks)))";
+
     let mut ours = Vec::new();
     for k in 2..15_usize {
         let block = |block: usize| {
@@ -46,6 +47,7 @@ fn every_share_of_every_count_is_that_of_zfec() {
         let blocks: Vec<_> = (0..k).map(|number| (number as u8, block(number))).collect();
         ours.extend((0..=255).flat_map(|number| interpolate(&blocks, number)));
     }
+
     assert!(ours == output(&mut python(program)));
 }
 
@@ -53,10 +55,12 @@ fn every_share_of_every_count_is_that_of_zfec() {
 async fn any_three_folders_give_the_same_repository_with_join_and_with_zfec() {
     let mut bob = Circle::new().await;
     bob.back_up().await;
+
     let out = |name: String| bob.dir.path().join(name);
     let all = join(&out("all".into()), &folders(&bob, &FIVE)).unwrap();
     assert_eq!((all.snapshots, all.left_out, all.lost.len(), all.damaged.len()), (1, 0, 0, 0));
     let whole = files_below(&out("all".into()));
+
     for friends in triples() {
         let ours = out(friends.concat());
         let theirs = out(friends.join("-"));
@@ -64,6 +68,7 @@ async fn any_three_folders_give_the_same_repository_with_join_and_with_zfec() {
         output(python(program_of_the_manual(1)).arg(&theirs).args(folders(&bob, &friends)));
         assert!(files_below(&ours) == whole && files_below(&theirs) == whole, "{friends:?}");
     }
+
     let by_zfec = out("lac-port-colline".into());
     let restored = out("restored".into());
     bob.stock_restic(&by_zfec, &["check", "--read-data"]);
@@ -85,6 +90,7 @@ async fn join_goes_around_damage_and_refuses_what_cannot_work() {
     bob.back_up().await;
     let out = |name: &str| bob.dir.path().join(name);
     let refusal = |folders: &[PathBuf]| join(&out("refused"), folders).unwrap_err();
+
     let twice = refusal(&folders(&bob, &["lac", "port", "lac"]));
     assert!(matches!(twice, JoinError::TooFew { needed: 3, given: 2 }), "{twice}");
     assert!(matches!(refusal(&[bob.photos()]), JoinError::NoShares(_)));
@@ -99,12 +105,15 @@ async fn join_goes_around_damage_and_refuses_what_cannot_work() {
     let key = br#"{"kdf":"scrypt"}"#;
     let planted = bob.folder("alpes").join("keys").join(BlobName::of(key).to_string());
     fs::write(&planted, key).unwrap();
+
     let four = join(&out("four"), &folders(&bob, &FIVE[..4])).unwrap();
     assert_eq!(four.notably_left_out, [planted]);
     assert_eq!((four.damaged, four.left_out, four.lost.len()), ([(bob.folder("alpes"), 2)].into(), 1, 0));
     assert!(files_below(&out("four")) == files_below(&out("intact")));
+
     let three = join(&out("three"), &folders(&bob, &FIVE[..3])).unwrap();
     assert_eq!(three.lost, [format!("data/{}", super::name_of(&large))]);
+
     flip_last_byte(&bob.folder("alpes").join("config"));
     assert!(matches!(refusal(&folders(&bob, &FIVE[..3])), JoinError::Mixed(3)));
 }
@@ -117,13 +126,16 @@ async fn one_folder_with_the_key_is_enough_and_a_missing_share_is_reported() {
     let three = folders(&bob, &FIVE[..3]);
     let remove = |friend, kind| fs::remove_file(&bob.stored(friend, kind)[0]).unwrap();
     let by_zfec = |name| python(program_of_the_manual(1)).arg(out(name)).args(&three).output().unwrap();
+
     FIVE[..2].iter().for_each(|friend| remove(*friend, "keys"));
     assert_eq!(join(&out("ours"), &three).unwrap().left_out, 0);
     bob.stock_restic(&out("ours"), &["check"]);
     assert!(by_zfec("theirs").status.success() && files_below(&out("ours")) == files_below(&out("theirs")));
+
     remove(FIVE[0], "data");
     assert_eq!(join(&out("short"), &three).unwrap().left_out, 1);
     assert!(!by_zfec("short too").status.success());
+
     remove(FIVE[2], "keys");
     assert!(matches!(join(&out("closed"), &three), Err(JoinError::NoKey)));
 }

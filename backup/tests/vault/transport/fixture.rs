@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use zeroize::Zeroizing;
 
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub fn home(name: &str) -> HomeName {
     HomeName::new(name).unwrap()
@@ -30,7 +30,7 @@ pub fn own(n: u8, generation: u64) -> OwnCertificate {
 pub struct Alice {
     pub at: SocketAddr,
     pub pins: Pins,
-    /// Why connections were refused.
+    /// The reasons for which connections were refused.
     pub refused: Arc<Mutex<Vec<String>>>,
     task: JoinHandle<()>,
 }
@@ -42,14 +42,15 @@ impl Drop for Alice {
 }
 
 impl Alice {
-    pub async fn start(patience: Duration) -> Self {
+    pub async fn start(timeout: Duration) -> Self {
         let pins = Pins::default();
         pins.set([key(2).public()].into());
-        let acceptor = Acceptor::new(&[own(1, 7)], pins.clone(), patience).unwrap();
+        let acceptor = Acceptor::new(&[own(1, 7)], pins.clone(), timeout).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let at = listener.local_addr().unwrap();
         let refused: Arc<Mutex<Vec<String>>> = Arc::default();
         let refusals = refused.clone();
+
         let task = tokio::spawn(async move {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
@@ -67,9 +68,10 @@ impl Alice {
                         Ok(AcceptedConnection::Guest(stream)) => stream,
                         Err(error) => return refusals.lock().unwrap().push(error.to_string()),
                     };
-                    let mut piece = [0; 1024];
-                    while let Ok(count @ 1..) = stream.read(&mut piece).await {
-                        if stream.write_all(&piece[..count]).await.is_err() {
+
+                    let mut chunk = [0; 1024];
+                    while let Ok(count @ 1..) = stream.read(&mut chunk).await {
+                        if stream.write_all(&chunk[..count]).await.is_err() {
                             return;
                         }
                         let _ = stream.flush().await;

@@ -1,6 +1,6 @@
 //! The limit on what forwarders send.
 
-use super::fixture::{Alice, PATIENCE, key, own};
+use super::fixture::{Alice, TIMEOUT, key, own};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -12,8 +12,9 @@ use tokio::net::TcpStream;
 async fn upload(alice: &Alice, throttle: Throttle, bytes: usize) {
     let pin = Pin::Key(key(1).public());
     let forwarder =
-        Forwarder::open_throttled(alice.addresses(), own(2, 1), pin, PATIENCE, throttle).await.unwrap();
+        Forwarder::open_throttled(alice.addresses(), own(2, 1), pin, TIMEOUT, throttle).await.unwrap();
     let (mut from, mut to) = TcpStream::connect(forwarder.at()).await.unwrap().into_split();
+
     let sent: Vec<u8> = (0..bytes).map(|n| (n % 251) as u8).collect();
     let mut received = vec![0; bytes];
     tokio::try_join!(to.write_all(&sent), from.read_exact(&mut received)).unwrap();
@@ -22,7 +23,7 @@ async fn upload(alice: &Alice, throttle: Throttle, bytes: usize) {
 
 #[tokio::test]
 async fn uploads_to_several_friends_share_one_limit() {
-    let alice = Alice::start(PATIENCE).await;
+    let alice = Alice::start(TIMEOUT).await;
     let uplink = Uplink::default();
     let half = || upload(&alice, uplink.throttle(|| Some(256 << 10)), 192 << 10);
     let begun = Instant::now();
@@ -33,13 +34,15 @@ async fn uploads_to_several_friends_share_one_limit() {
 
 #[tokio::test]
 async fn a_limit_ends_during_an_upload() {
-    let alice = Alice::start(PATIENCE).await;
+    let alice = Alice::start(TIMEOUT).await;
     let is_day = Arc::new(AtomicBool::new(true));
     let asked = is_day.clone();
     let throttle = Uplink::default().throttle(move || asked.load(Ordering::Relaxed).then_some(64 << 10));
+
     // It would take a minute by day.
     let mut uploading = std::pin::pin!(upload(&alice, throttle, 4 << 20));
     assert!(tokio::time::timeout(Duration::from_secs(1), &mut uploading).await.is_err());
+
     is_day.store(false, Ordering::Relaxed);
     tokio::time::timeout(Duration::from_secs(30), uploading).await.unwrap();
 }

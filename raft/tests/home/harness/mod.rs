@@ -21,14 +21,14 @@ use thermidor_raft::{
 use tokio::time::Instant;
 
 /// The longest wait for any condition; long, since the machine may be busy.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub fn any() -> SocketAddr {
     "127.0.0.1:0".parse().unwrap()
 }
 
 pub fn deadline() -> Instant {
-    Instant::now() + PATIENCE
+    Instant::now() + TIMEOUT
 }
 
 pub fn name(text: &str) -> RadiatorName {
@@ -49,7 +49,7 @@ pub fn timing() -> Timing {
     Timing { election_min_ms: 1_500, election_max_ms: 2_000, ..Timing::default() }
 }
 
-/// For a test that fails with any election. It also gives a handover more than its usual second.
+/// The timing for a test that any election would fail. It also gives a handover more than its usual second.
 pub fn without_elections() -> Timing {
     thermidor_host::slowness::set(4);
     Timing { election_min_ms: 5_000, election_max_ms: 6_000, ..timing() }
@@ -74,14 +74,15 @@ pub fn not_today() -> Box<thermidor_model::Problem> {
     )
 }
 
-/// Handlers for requests; `echo` returns the caller and the request, `slow` how often it was asked. `sulk` fails
-/// once, and then answers no more.
+/// Returns the handlers for requests. `echo` returns the caller and the request, and `slow` how often it was called.
+/// `sulk` fails once, and then responds no more.
 pub fn handlers(who: &'static str) -> BTreeMap<&'static str, Handler> {
     let echo: Handler = Arc::new(move |from, body: Bytes| {
         Box::pin(
             async move { Ok(Bytes::from(format!("{who} hears {from}: {}", String::from_utf8_lossy(&body)))) },
         )
     });
+
     let grumble: Handler = Arc::new(|_, _| Box::pin(async { Err(not_today()) }));
     let sleep: Handler = Arc::new(|_, _| {
         Box::pin(async {
@@ -89,14 +90,16 @@ pub fn handlers(who: &'static str) -> BTreeMap<&'static str, Handler> {
             Ok(Bytes::new())
         })
     });
-    let asked = Arc::new(AtomicUsize::new(0));
+
+    let request_count = Arc::new(AtomicUsize::new(0));
     let slow: Handler = Arc::new(move |_, _| {
-        let count = asked.fetch_add(1, Ordering::SeqCst) + 1;
+        let count = request_count.fetch_add(1, Ordering::SeqCst) + 1;
         Box::pin(async move {
             tokio::time::sleep(Duration::from_millis(100)).await;
             Ok(Bytes::from(count.to_string()))
         })
     });
+
     let has_failed = AtomicBool::new(false);
     let sulk: Handler = Arc::new(move |_, _| {
         let is_silent = has_failed.swap(true, Ordering::SeqCst);
@@ -107,6 +110,7 @@ pub fn handlers(who: &'static str) -> BTreeMap<&'static str, Handler> {
             Err(not_today())
         })
     });
+
     BTreeMap::from([
         ("upgrade", echo.clone()),
         ("echo", echo),
@@ -117,8 +121,8 @@ pub fn handlers(who: &'static str) -> BTreeMap<&'static str, Handler> {
     ])
 }
 
-pub async fn start(data: PathBuf, snapshot_every: Option<u64>) -> Node {
-    start_at(data, any(), snapshot_every).await
+pub async fn start(data: PathBuf, snapshot_interval: Option<u64>) -> Node {
+    start_at(data, any(), snapshot_interval).await
 }
 
 /// Starts a member on a known address, so that all members can restart at once.
@@ -136,8 +140,8 @@ pub async fn restart(machine: Machine) -> Machine {
     Machine { dir: machine.dir, node }
 }
 
-pub async fn new_home(snapshot_every: Option<u64>) -> Machine {
-    new_home_with(timing(), snapshot_every).await
+pub async fn new_home(snapshot_interval: Option<u64>) -> Machine {
+    new_home_with(timing(), snapshot_interval).await
 }
 
 /// The folder of a home's first member, which has not started yet.
@@ -156,9 +160,9 @@ pub fn initialised(timing: Timing) -> TempDir {
     dir
 }
 
-pub async fn new_home_with(timing: Timing, snapshot_every: Option<u64>) -> Machine {
+pub async fn new_home_with(timing: Timing, snapshot_interval: Option<u64>) -> Machine {
     let dir = initialised(timing);
-    let node = start(dir.path().join("data"), snapshot_every).await;
+    let node = start(dir.path().join("data"), snapshot_interval).await;
     Machine { dir, node }
 }
 
@@ -176,30 +180,30 @@ pub async fn try_join(token: &str, who: &str, witness: bool) -> Result<(TempDir,
     Ok((dir, id))
 }
 
-pub async fn add(home: &Node, who: &str, witness: bool, snapshot_every: Option<u64>) -> Machine {
+pub async fn add(home: &Node, who: &str, witness: bool, snapshot_interval: Option<u64>) -> Machine {
     let token = home.invite(Duration::from_secs(600)).await.expect("a token");
     let (dir, id) = try_join(&token.text(), who, witness).await.expect("joined");
-    let node = start(dir.path().join("data"), snapshot_every).await;
+    let node = start(dir.path().join("data"), snapshot_interval).await;
     assert_eq!(node.id(), id);
     Machine { dir, node }
 }
 
 /// A home of three radiators that all vote.
-pub async fn three(snapshot_every: Option<u64>) -> Vec<Machine> {
-    three_with(timing(), snapshot_every).await
+pub async fn three(snapshot_interval: Option<u64>) -> Vec<Machine> {
+    three_with(timing(), snapshot_interval).await
 }
 
-pub async fn three_with(timing: Timing, snapshot_every: Option<u64>) -> Vec<Machine> {
-    let first = new_home_with(timing, snapshot_every).await;
-    let second = add(&first.node, "bureau", false, snapshot_every).await;
-    let third = add(&first.node, "chambre", false, snapshot_every).await;
+pub async fn three_with(timing: Timing, snapshot_interval: Option<u64>) -> Vec<Machine> {
+    let first = new_home_with(timing, snapshot_interval).await;
+    let second = add(&first.node, "bureau", false, snapshot_interval).await;
+    let third = add(&first.node, "chambre", false, snapshot_interval).await;
     make_three_vote([&first.node, &second.node, &third.node]).await;
     vec![first, second, third]
 }
 
 /// Gives the first three members a vote each; the first one leads afterwards.
 pub async fn make_three_vote(nodes: [&Node; 3]) {
-    change_members(&nodes, |leads| leads.set_voters([1, 2, 3].into(), deadline())).await;
+    change_members(&nodes, |current_leader| current_leader.set_voters([1, 2, 3].into(), deadline())).await;
     make_leader(nodes[0], &nodes).await;
 }
 
@@ -243,18 +247,19 @@ pub async fn leader<'a>(among: &[&'a Node]) -> &'a Node {
 pub async fn make_leader(next: &Node, among: &[&Node]) {
     let until = deadline();
     loop {
-        let leads = leader(among).await;
-        if leads.id() == next.id() {
+        let current_leader = leader(among).await;
+        if current_leader.id() == next.id() {
             return;
         }
-        if let Err(e) = leads.transfer_leader(next.id(), until).await {
+        if let Err(e) = current_leader.transfer_leader(next.id(), until).await {
             assert!(Instant::now() < until, "no handover to {}: {e}", next.id());
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
 }
 
-pub async fn done(node: &Node, command: Command) -> Outcome {
+/// Proposes a command, and asserts that it is not refused.
+pub async fn commit(node: &Node, command: Command) -> Outcome {
     let outcome = node.propose(command, deadline()).await.expect("an outcome");
     assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
     outcome
@@ -269,7 +274,7 @@ pub fn events(state: &State) -> BTreeSet<String> {
 }
 
 /// Waits until all states are equal, and checks that they are so bit for bit and consistent.
-pub async fn same_states(nodes: &[&Node]) {
+pub async fn wait_for_same_states(nodes: &[&Node]) {
     eventually("the states are the same", || nodes.windows(2).all(|two| state(two[0]) == state(two[1])))
         .await;
     let bytes: BTreeSet<Vec<u8>> =
@@ -279,7 +284,7 @@ pub async fn same_states(nodes: &[&Node]) {
 }
 
 /// Waits until each member knows where all of them listen, so that they find each other after a restart.
-pub async fn addresses_are_known(machines: &[Machine]) {
+pub async fn wait_for_addresses(machines: &[Machine]) {
     let knows_all = |node: &Node| {
         let state = state(node);
         machines
@@ -289,7 +294,7 @@ pub async fn addresses_are_known(machines: &[Machine]) {
     eventually("all addresses are known", || machines.iter().all(|m| knows_all(&m.node))).await;
 }
 
-pub async fn shut_all(machines: Vec<Machine>) {
+pub async fn shut_down_all(machines: Vec<Machine>) {
     for machine in machines {
         machine.node.shutdown().await;
     }

@@ -1,7 +1,7 @@
 //! A kill at each step of a backup, a filling and a prune. The vaults' disks are recorded after each request that changes
 //! one, which is all that a killed home leaves. Each such state is opened with new vaults, and read by every three friends.
 
-use crate::fixture::ask;
+use crate::fixture::send_request;
 use crate::spread::circle::{Circle, Door, FIVE, FOLDER, Files, files_below, listed, triples, write_files};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -28,9 +28,10 @@ async fn served(bob: &Circle) -> Files {
             paths.push((format!("{kind}/{name}"), [kind, prefix, &name].iter().collect()));
         }
     }
+
     let mut files = Files::new();
     for (url, path) in paths {
-        let reply = ask(server.at(), "GET", &format!("/bob/{FOLDER}/{url}"), &[], b"").await;
+        let reply = send_request(server.at(), "GET", &format!("/bob/{FOLDER}/{url}"), &[], b"").await;
         assert_eq!(reply.status, 200, "{url}: {}", reply.text());
         files.insert(path, reply.body);
     }
@@ -55,6 +56,7 @@ async fn assert_readable(
             let joined = killed.dir.path().join(friends.concat());
             let folders: Vec<_> = friends.iter().map(|name| killed.folder(name)).collect();
             assert_eq!(join(&joined, &folders).unwrap().lost, [""; 0]);
+
             for repository in [served(&killed).await, files_below(&joined)] {
                 let last = format!("snapshots/{}", record.snapshot.as_ref().unwrap());
                 let has_last = repository.keys().any(|path| path.to_str().unwrap().starts_with(&last));
@@ -77,11 +79,13 @@ async fn assert_heals(bob: &Circle, steps: impl Iterator<Item = &Files>, record:
         write_files(&next.photos(), &files_below(&bob.photos()));
         next.back_up().await;
         assert_eq!(next.prune().await, None);
+
         assert_eq!(
             (next.spread().tolerable_losses, next.spread().needs_filling(), next.named().len()),
             (Some(2), false, 0)
         );
         assert_eq!(next.stored("alpes", "keys").len(), 1);
+
         let plain = next.dir.path().join("plain");
         write_files(&plain, &served(&next).await);
         next.stock_restic(&plain, &["check", "--read-data"]);
@@ -93,12 +97,14 @@ async fn a_kill_at_each_step_of_a_backup_leaves_every_three_friends_readable() {
     let mut bob = Circle::new().await;
     bob.back_up().await;
     bob.photo("second", 2, 50_000);
+
     let (steps, record) = steps_of(&mut bob, async |bob| bob.back_up().await).await;
     assert!(
         steps.len() >= 25,
         "two packs, index, snapshot and head at five friends are {} steps",
         steps.len()
     );
+
     assert_readable(&bob, &steps, &record, |_, _| true).await;
     assert_heals(&bob, steps.iter().skip(1).step_by(7), &record).await;
 }
@@ -107,6 +113,7 @@ async fn a_kill_at_each_step_of_a_backup_leaves_every_three_friends_readable() {
 async fn a_kill_while_the_repository_is_created_does_not_disturb_the_next_backup() {
     let mut bob = Circle::new().await;
     let (steps, record) = steps_of(&mut bob, async |bob| bob.back_up().await).await;
+
     let has_pack = |disks: &&Files| disks.keys().any(|path| path.to_str().unwrap().contains("/data/"));
     let early: Vec<_> = steps.iter().filter(|disks| !has_pack(disks)).collect();
     assert!(early.len() >= 15, "head, config and key at five friends are {} steps", early.len());
@@ -121,18 +128,21 @@ async fn a_kill_at_each_step_of_filling_leaves_every_three_complete_friends_read
     bob.photo("second", 2, 50_000);
     bob.back_up().await;
     bob.only(&FIVE);
+
     let (steps, record) = steps_of(&mut bob, async |bob| bob.fill().await).await;
     assert!(
         steps.len() >= 11,
         "config, key, four packs, two indexes, two snapshots and head are {} steps",
         steps.len()
     );
+
     let head = format!("head-{FOLDER}");
     let has_head = |disks: &Files, name: &str| {
         disks.keys().any(|path| path.starts_with(name) && path.to_str().unwrap().contains(&head))
     };
     assert_eq!(steps.iter().filter(|disks| has_head(disks, "alpes")).count(), 1, "the head comes last");
     assert_readable(&bob, &steps, &record, has_head).await;
+
     let filled = files_below(&bob.folder("alpes"));
     for (step, disks) in steps.iter().enumerate() {
         let mut next = Circle::over(bob.kit.clone(), disks, record.clone()).await;
@@ -153,8 +163,10 @@ async fn a_kill_at_each_step_of_a_prune_leaves_every_three_friends_readable() {
     bob.back_up().await;
     bob.photo("second", 3, 900_000);
     bob.back_up().await;
+
     let (steps, record) = steps_of(&mut bob, async |bob| assert_eq!(bob.prune().await, None)).await;
     assert!(steps.len() >= 30, "pack, index, head and three lists at five friends are {} steps", steps.len());
+
     assert_readable(&bob, &steps, &record, |_, _| true).await;
     assert_heals(&bob, steps.iter().skip(2).step_by(6), &record).await;
 }
