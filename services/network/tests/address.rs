@@ -7,7 +7,7 @@ use thermidor_network::floating_address::{
     AddressController, AddressError, AddressStatus, Floating, Netlink,
 };
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn ip(args: &str) -> String {
     let done = Command::new("ip").args(args.split(' ')).output().unwrap();
@@ -38,22 +38,22 @@ fn floating(ip: &str, prefix: u8) -> Option<Floating> {
     Some(Floating { ip: ip.parse().unwrap(), prefix, interface: None })
 }
 
-async fn becomes(keeper: &mut AddressController, wanted: AddressStatus) {
+async fn wait_for_status(controller: &mut AddressController, wanted: AddressStatus) {
     let seen = async {
-        while let Some(kept) = keeper.changed().await {
-            if kept == wanted {
+        while let Some(status) = controller.changed().await {
+            if status == wanted {
                 return;
             }
         }
         panic!("the keeper ended");
     };
-    tokio::time::timeout(PATIENCE, seen).await.unwrap_or_else(|_| panic!("never {wanted:?}"));
+    tokio::time::timeout(TIMEOUT, seen).await.unwrap_or_else(|_| panic!("never {wanted:?}"));
 }
 
-async fn gone(address: &str) {
+async fn wait_until_gone(address: &str) {
     let begun = Instant::now();
     while ip("-br addr show dev ing0").contains(address) {
-        assert!(begun.elapsed() < PATIENCE, "{address} outlives its keeper");
+        assert!(begun.elapsed() < TIMEOUT, "{address} outlives its keeper");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -65,13 +65,15 @@ fn the_address_is_assigned_and_announced_only_while_held() {
         // ETH_P_ARP, in network order.
         let arp = socket2::Protocol::from(i32::from(0x0806u16.to_be()));
         all = socket2::Socket::new(socket2::Domain::PACKET, socket2::Type::RAW, Some(arp)).unwrap_or(all);
-        all.set_read_timeout(Some(PATIENCE)).unwrap();
-        let mut keeper = AddressController::start(floating("10.99.0.50", 24), None).unwrap();
-        becomes(&mut keeper, AddressStatus::Gone).await;
-        keeper.set_epoch(Some(3));
-        becomes(&mut keeper, AddressStatus::There).await;
+        all.set_read_timeout(Some(TIMEOUT)).unwrap();
+
+        let mut controller = AddressController::start(floating("10.99.0.50", 24), None).unwrap();
+        wait_for_status(&mut controller, AddressStatus::Gone).await;
+        controller.set_epoch(Some(3));
+        wait_for_status(&mut controller, AddressStatus::There).await;
         let shown = ip("-br addr show dev ing0");
         assert!(shown.contains("10.99.0.50/32") && shown.contains("10.99.0.2/24"), "{shown}");
+
         let frame = tokio::task::spawn_blocking(move || {
             let mut bytes = [0u8; 2048];
             loop {
@@ -83,11 +85,13 @@ fn the_address_is_assigned_and_announced_only_while_held() {
             }
         });
         assert_eq!(frame.await.unwrap(), [0xff; 6], "told to everyone");
-        // Longer than the kernel's lifetime of the address, so it must have been renewed.
+
+        // This is longer than the kernel's lifetime of the address, so it must have been renewed.
         tokio::time::sleep(Duration::from_millis(3500)).await;
         assert!(ip("-br addr show dev ing0").contains("10.99.0.50/32"));
-        keeper.set_epoch(None);
-        becomes(&mut keeper, AddressStatus::Gone).await;
+
+        controller.set_epoch(None);
+        wait_for_status(&mut controller, AddressStatus::Gone).await;
         let shown = ip("-br addr show dev ing0");
         assert!(!shown.contains("10.99.0.50") && shown.contains("10.99.0.2/24"), "{shown}");
     });
@@ -102,6 +106,7 @@ fn interfaces_are_listed_again_only_when_an_address_has_changed() {
         let mut known = netlink.interfaces().await.unwrap();
         ip("link add ing2 type veth peer name ing3");
         assert_eq!(netlink.refresh(known.clone()).await.unwrap(), known);
+
         for change in ["add", "del"] {
             ip(&format!("addr {change} 10.99.0.2/24 dev ing2"));
             known = netlink.refresh(known).await.unwrap();
@@ -113,15 +118,17 @@ fn interfaces_are_listed_again_only_when_an_address_has_changed() {
 #[test]
 fn an_address_left_by_a_dead_guard_is_removed_by_the_next() {
     in_a_namespace(async || {
-        let mut keeper = AddressController::start(floating("10.99.0.50", 24), Some(3)).unwrap();
-        becomes(&mut keeper, AddressStatus::There).await;
-        drop(keeper);
-        gone("10.99.0.50").await;
-        let mut keeper = AddressController::start(floating("10.99.0.50", 24), Some(4)).unwrap();
-        becomes(&mut keeper, AddressStatus::There).await;
-        drop(keeper);
+        let mut controller = AddressController::start(floating("10.99.0.50", 24), Some(3)).unwrap();
+        wait_for_status(&mut controller, AddressStatus::There).await;
+        drop(controller);
+        wait_until_gone("10.99.0.50").await;
+
+        let mut controller = AddressController::start(floating("10.99.0.50", 24), Some(4)).unwrap();
+        wait_for_status(&mut controller, AddressStatus::There).await;
+        drop(controller);
+
         let mut next = AddressController::start(floating("10.99.0.50", 24), None).unwrap();
-        becomes(&mut next, AddressStatus::Gone).await;
+        wait_for_status(&mut next, AddressStatus::Gone).await;
         assert!(!ip("-br addr show dev ing0").contains("10.99.0.50"));
     });
 }
@@ -129,51 +136,58 @@ fn an_address_left_by_a_dead_guard_is_removed_by_the_next() {
 #[test]
 fn a_new_address_replaces_the_first_and_ipv6_is_usable_at_once() {
     in_a_namespace(async || {
-        let mut keeper = AddressController::start(floating("10.99.0.50", 24), Some(3)).unwrap();
-        becomes(&mut keeper, AddressStatus::There).await;
-        keeper.set_address(floating("2001:db8::50", 64));
-        gone("10.99.0.50").await;
-        becomes(&mut keeper, AddressStatus::There).await;
+        let mut controller = AddressController::start(floating("10.99.0.50", 24), Some(3)).unwrap();
+        wait_for_status(&mut controller, AddressStatus::There).await;
+
+        controller.set_address(floating("2001:db8::50", 64));
+        wait_until_gone("10.99.0.50").await;
+        wait_for_status(&mut controller, AddressStatus::There).await;
         let shown = ip("addr show dev ing0");
         let line =
             shown.lines().find(|line| line.contains("2001:db8::50/128")).unwrap_or_else(|| panic!("{shown}"));
         assert!(!line.contains("tentative"), "{line}");
-        keeper.set_address(None);
-        gone("2001:db8::50").await;
+
+        controller.set_address(None);
+        wait_until_gone("2001:db8::50").await;
     });
 }
 
 #[test]
 fn invalid_addresses_are_reported_and_the_radiators_own_one_is_never_removed() {
     in_a_namespace(async || {
-        // As a router gives them.
+        // These addresses have a lifetime, like those that a router assigns.
         ip("addr add 10.99.0.3/24 dev ing0 valid_lft 3600 preferred_lft 3600");
         ip("addr add 2001:db8::3/128 dev ing0 nodad valid_lft 3600 preferred_lft 3600");
-        for (address, prefix, why) in [
+
+        for (address, prefix, reason) in [
             ("10.99.0.3", 24, "own address"),
             ("2001:db8::3", 64, "own address"),
             ("192.0.2.9", 24, "no interface has an address in the network"),
             ("10.99.0.2", 24, "own address"),
         ] {
-            let mut keeper = AddressController::start(floating(address, prefix), Some(1)).unwrap();
-            let kept = tokio::time::timeout(PATIENCE, keeper.changed()).await.unwrap().unwrap();
-            assert!(matches!(&kept, AddressStatus::Failed(text) if text.contains(why)), "{kept:?}");
+            let mut controller = AddressController::start(floating(address, prefix), Some(1)).unwrap();
+            let status = tokio::time::timeout(TIMEOUT, controller.changed()).await.unwrap().unwrap();
+            assert!(matches!(&status, AddressStatus::Failed(text) if text.contains(reason)), "{status:?}");
         }
+
         for own in ["10.99.0.2", "10.99.0.3", "2001:db8::3"] {
             assert!(!Netlink::open().unwrap().remove(own.parse().unwrap()).await.unwrap());
             assert!(ip("-br addr show dev ing0").contains(&format!("{own}/")));
         }
+
         // If the network of a held address disappears and comes back, the address is added again.
-        let mut keeper = AddressController::start(floating("10.99.0.50", 24), Some(1)).unwrap();
-        becomes(&mut keeper, AddressStatus::There).await;
+        let mut controller = AddressController::start(floating("10.99.0.50", 24), Some(1)).unwrap();
+        wait_for_status(&mut controller, AddressStatus::There).await;
         ip("link set ing0 down");
         ip("addr flush dev ing0");
-        let lost = async { while !matches!(keeper.changed().await, Some(AddressStatus::Failed(_))) {} };
-        tokio::time::timeout(PATIENCE, lost).await.unwrap();
+        let lost = async { while !matches!(controller.changed().await, Some(AddressStatus::Failed(_))) {} };
+        tokio::time::timeout(TIMEOUT, lost).await.unwrap();
+
         ip("addr add 10.99.0.2/24 dev ing0");
         ip("link set ing0 up");
-        becomes(&mut keeper, AddressStatus::There).await;
+        wait_for_status(&mut controller, AddressStatus::There).await;
         assert!(ip("-br addr show dev ing0").contains("10.99.0.50/32"));
+
         let none = thermidor_network::floating_address::Interface {
             index: 0,
             name: "none".into(),

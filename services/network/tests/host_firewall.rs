@@ -42,12 +42,12 @@ fn arrival(port: u16) -> Arrival<'static> {
     Arrival { protocol: Protocol::Tcp, port, interface: Some("lan0"), from: CLIENT }
 }
 
-fn follow(advice: &str) {
+fn follow_advice(advice: &str) {
     shell(advice.split('`').nth(1).unwrap(), []);
 }
 
-/// The kernel and the reader both find these ports closed, and none after the advice was followed.
-fn closes(script: &str, expected: &[u16]) {
+/// Checks that the kernel and the reader both find these ports closed, and none after the advice was followed.
+fn assert_closes(script: &str, expected: &[u16]) {
     with_rules(script, || {
         let _listeners = PORTS.map(|port| TcpListener::bind(("0.0.0.0", port)).unwrap());
         let by_kernel = || -> BTreeSet<u16> {
@@ -60,9 +60,11 @@ fn closes(script: &str, expected: &[u16]) {
             let firewall = HostFirewall::read();
             PORTS.into_iter().filter(|port| firewall.closed_by(&arrival(*port)).is_some()).collect()
         };
+
         let closed = BTreeSet::from_iter(expected.iter().copied());
         assert_eq!([by_kernel(), by_reader()], [closed.clone(), closed.clone()]);
-        follow(
+
+        follow_advice(
             &HostFirewall::read()
                 .closed_by(&arrival(expected[0]))
                 .unwrap()
@@ -83,7 +85,7 @@ fn a_chain_that_drops_by_default_closes_what_no_rule_accepts() {
             tcp dport @open counter accept; udp dport 80 accept; meta l4proto { tcp, udp } th dport 53 accept
             tcp sport 53 accept; meta l4proto . th dport { tcp . 25, udp . 8080 } accept
         }";
-    closes(&nftables(table), &[80, 8080]);
+    assert_closes(&nftables(table), &[80, 8080]);
 }
 
 #[test]
@@ -95,8 +97,11 @@ fn a_rule_that_rejects_closes_ports_as_in_firewallds_zones() {
             type filter hook input priority filter + 10; policy accept
             ct state established,related accept; ct status dnat accept; jump zones
         }";
-    closes(&nftables(table), &[53, 8005, 8080]);
-    closes(&nftables("chain input { type filter hook input priority 0; tcp dport 25 log drop; }"), &[25]);
+    assert_closes(&nftables(table), &[53, 8005, 8080]);
+    assert_closes(
+        &nftables("chain input { type filter hook input priority 0; tcp dport 25 log drop; }"),
+        &[25],
+    );
 }
 
 #[test]
@@ -110,7 +115,7 @@ fn rules_of_iptables_count_only_if_the_input_chain_leads_to_them() {
         iptables -A user -p udp --dport 53 -j ACCEPT; iptables -A user -s 10.99.0.9 -j ACCEPT
         iptables -A FORWARD -p tcp --dport 80 -j ACCEPT; iptables -A OUTPUT -j ACCEPT
         iptables -A user -d 255.255.255.255 -j ACCEPT; iptables -A user -p tcp --sport 53 -j ACCEPT";
-    closes(script, &[25, 53, 80, 8080]);
+    assert_closes(script, &[25, 53, 80, 8080]);
 }
 
 #[test]
@@ -135,11 +140,13 @@ fn the_advice_for_containers_and_for_many_udp_ports_works() {
     let of_container = Arrival { interface: Some(BRIDGES), ..arrival(61000) };
     let by_udp = |port: &u16| Arrival { protocol: Protocol::Udp, ..arrival(*port) };
     let drops = nftables("chain input { type filter hook input priority 0; policy drop; }");
+
     for script in ["iptables -P INPUT DROP", &drops] {
         with_rules(script, || {
             let frontend: Frontend = HostFirewall::read().closed_by(&of_container).unwrap().clone();
-            follow(&frontend.advice_for_containers().unwrap());
-            follow(&frontend.advice_for_ports(Protocol::Udp, &ports));
+            follow_advice(&frontend.advice_for_containers().unwrap());
+            follow_advice(&frontend.advice_for_ports(Protocol::Udp, &ports));
+
             let firewall = HostFirewall::read();
             assert_eq!(firewall.closed_by(&of_container), None);
             assert!(ports.iter().all(|port| firewall.closed_by(&by_udp(port)).is_none()));
@@ -156,6 +163,7 @@ fn an_output_chain_that_drops_keeps_this_machine_from_its_containers() {
          ip daddr 192.168.0.0/16 accept; udp dport 53 accept; }",
     );
     let by_iptables = "iptables -P OUTPUT DROP; iptables -A OUTPUT -p udp --dport 53 -j ACCEPT";
+
     for script in [by_iptables, &by_hand] {
         with_rules(script, || {
             shell("ip link add br-thm1 up type bridge; ip address add 172.16.240.1/24 dev br-thm1", []);
@@ -163,8 +171,9 @@ fn an_output_chain_that_drops_keeps_this_machine_from_its_containers() {
                 |port| UdpSocket::bind("0.0.0.0:0").unwrap().send_to(b"a", (container, port)).is_ok();
             let closed_by =
                 |port| HostFirewall::read().way_in_closed_by(container, Protocol::Udp, port).cloned();
+
             assert_eq!((is_sent(53), closed_by(53), is_sent(80)), (true, None, false));
-            follow(&closed_by(80).unwrap().advice_for_way_in().unwrap());
+            follow_advice(&closed_by(80).unwrap().advice_for_way_in().unwrap());
             assert_eq!((is_sent(80), closed_by(80)), (true, None));
         });
     }
@@ -176,7 +185,7 @@ fn the_advice_for_the_next_boot_leaves_a_file_that_loads() {
     let advice =
         Frontend::Nftables { chain: "inet wall input".into() }.advice_for_ports(Protocol::Tcp, &[80].into());
     let appended = rules.replace("\nEND", &format!("\n{}\nEND", advice.split('\'').nth(1).unwrap()));
-    closes(&appended, &[22, 25, 53, 8005, 8080]);
+    assert_closes(&appended, &[22, 25, 53, 8005, 8080]);
 }
 
 #[test]
@@ -186,6 +195,7 @@ fn the_masquerade_of_a_vpn_is_none_for_containers() {
         nft 'table ip vpn { chain out { type nat hook postrouting priority 100; iifname wg0 oifname lan0 masquerade; }; }'";
     let of_docker = "iptables -t nat -A POSTROUTING -s 172.17.0.0/16 ! -o docker0 -j MASQUERADE";
     let by_hand = nftables("chain out { type nat hook postrouting priority 100; oifname lan0 masquerade; }");
+
     for script in [of_docker, &by_hand] {
         with_rules(of_vpns, || {
             let lacks_it = || HostFirewall::read().lacks_masquerade("docker0", Ipv4Addr::new(172, 17, 0, 2));
@@ -199,7 +209,7 @@ fn the_masquerade_of_a_vpn_is_none_for_containers() {
 #[test]
 fn a_table_of_iptables_that_only_nft_can_list_is_read() {
     let table = "chain INPUT { type filter hook input priority 0; policy drop; ct state established accept; tcp dport { 22, 53, 80, 8005 } accept; }";
-    closes(&nftables(table).replace("inet wall", "ip filter"), &[25, 8080]);
+    assert_closes(&nftables(table).replace("inet wall", "ip filter"), &[25, 8080]);
 }
 
 #[test]
@@ -208,13 +218,16 @@ fn a_forward_chain_that_drops_closes_the_way_out_unless_the_engine_has_its_rules
         || HostFirewall::read().way_out_closed_by("br-thm1", Ipv4Addr::new(172, 16, 240, 2)).cloned();
     let by_hand = "chain through {
         type filter hook forward priority 0; policy drop; iifname docker0 accept; oifname docker0 accept; }";
+
     with_rules(&nftables(by_hand), || {
-        follow(&closed_by().unwrap().advice_for_way_out().unwrap());
+        follow_advice(&closed_by().unwrap().advice_for_way_out().unwrap());
         assert_eq!(closed_by(), None);
     });
+
     with_rules(&nftables(&by_hand.replace("oifname docker0", "oifname br-lan")), || {
         assert_eq!(closed_by(), None)
     });
+
     with_rules(
         "iptables -P FORWARD DROP; for way in -i -o; do iptables -A FORWARD $way docker0 -j ACCEPT; done",
         || {

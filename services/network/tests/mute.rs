@@ -8,10 +8,10 @@ use std::process::{Child, Command};
 use std::time::Duration;
 use thermidor_network::{NetworkNamespace, push_backlogs};
 
-/// Longer than TCP bears local congestion. Its next attempt comes more than ten seconds after that.
+/// A pause that is longer than TCP tolerates local congestion. TCP's next attempt comes over ten seconds later.
 const PAUSE: Duration = Duration::from_secs(15);
 
-/// It makes a link to the network at `$1`, and sends zeros to a listener there.
+/// A script that makes a link to the network at `$1`, and sends zeros to a listener there.
 const SENDER: &str = "
     ip link add inner type veth peer name outer netns $1
     ip addr add 10.99.0.2/24 dev inner && ip link set inner up
@@ -42,11 +42,13 @@ fn a_muted_container_keeps_its_backlog_and_its_connection_and_goes_on_when_it_is
     #[allow(deprecated)] // a thread of our own, which shares no network with what it does
     rustix::thread::unshare(UnshareFlags::NEWNET).unwrap();
     let listener = TcpListener::bind("0.0.0.0:9000").unwrap();
+
     let own_network = format!("/proc/{}/ns/net", rustix::thread::gettid().as_raw_nonzero());
     let sender =
         Command::new("unshare").args(["--net", "bash", "-ec", SENDER, "sender", &own_network]).spawn();
     let container = Container(sender.unwrap());
     let pid = Pid::from_child(&container.0);
+
     socket2::SockRef::from(&listener).set_read_timeout(Some(PAUSE)).unwrap();
     let (mut connection, _) = listener.accept().unwrap();
     connection.peek(&mut [0]).unwrap();

@@ -4,7 +4,7 @@
 #[path = "containers/mod.rs"]
 mod containers;
 
-use crate::engine::{BASE, PATIENCE, TestEngine, name, script};
+use crate::engine::{BASE, TIMEOUT, TestEngine, name, script};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,54 +16,56 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixListener;
 
 /// Whether the engine always reports that a container was killed because memory ran out.
-const TELLS_OOM: bool = true;
+const REPORTS_OOM: bool = true;
 
-async fn set() -> TestEngine {
-    TestEngine::set().await
+async fn set_up() -> TestEngine {
+    TestEngine::set_up().await
 }
 
 #[tokio::test]
 async fn the_engine_names_the_folder_of_its_images() {
-    let folders = set().await.engine.image_folders().await.unwrap();
+    let folders = set_up().await.engine.image_folders().await.unwrap();
     assert!(matches!(&folders[..], [only] if only.join("overlay2").is_dir()), "{folders:?}");
 }
 
 #[tokio::test]
 async fn a_container_of_which_containerd_has_a_leftover_is_replaced() {
-    let stage = set().await;
+    let fixture = set_up().await;
     let plan = script("leftover", "sleep 600");
-    assert_eq!(stage.engine.prepare(&plan).await, Readiness::Ready);
-    let id = stage.engine.find(&plan.service).await.unwrap().unwrap().id;
+    assert_eq!(fixture.engine.prepare(&plan).await, Readiness::Ready);
+
+    let id = fixture.engine.find(&plan.service).await.unwrap().unwrap().id;
     std::fs::create_dir_all(format!("/run/docker/containerd/daemon/io.containerd.runtime.v2.task/moby/{id}"))
         .unwrap();
-    let refusal = stage.engine.start(&plan.service, 1).await.unwrap_err();
-    assert_eq!(stage.engine.prepare(&plan).await, Readiness::Ready);
-    assert_ne!(stage.engine.start(&plan.service, 1).await.unwrap().id, id, "{refusal}");
+
+    let refusal = fixture.engine.start(&plan.service, 1).await.unwrap_err();
+    assert_eq!(fixture.engine.prepare(&plan).await, Readiness::Ready);
+    assert_ne!(fixture.engine.start(&plan.service, 1).await.unwrap().id, id, "{refusal}");
 }
 
 /// The guard freezes a container whose lease is paused, whatever the engine is doing with it.
 #[tokio::test]
 async fn a_container_that_is_frozen_in_the_middle_of_its_start_is_ended_and_replaced() {
-    let stage = set().await;
+    let fixture = set_up().await;
     let plan = script("frozen-start", "sleep 600");
     for _attempt in 0..20 {
-        assert_eq!(stage.engine.prepare(&plan).await, Readiness::Ready);
-        let id = stage.engine.find(&plan.service).await.unwrap().unwrap().id;
+        assert_eq!(fixture.engine.prepare(&plan).await, Readiness::Ready);
+        let id = fixture.engine.find(&plan.service).await.unwrap().unwrap().id;
         let freezer = std::thread::spawn({
             let id = id.clone();
             move || freeze_once_created(&id)
         });
-        let started = stage.engine.start(&plan.service, 1).await;
+        let started = fixture.engine.start(&plan.service, 1).await;
         freezer.join().unwrap();
 
         // The freezer may have come too early or too late.
         let Err(refusal) = started else {
-            stage.engine.remove(&plan.service).await.unwrap();
+            fixture.engine.remove(&plan.service).await.unwrap();
             continue;
         };
         assert!(thermidor_fence::FenceTarget::Container(id.clone()).is_empty().unwrap(), "{refusal}");
-        assert_eq!(stage.engine.prepare(&plan).await, Readiness::Ready);
-        assert_ne!(stage.engine.start(&plan.service, 1).await.unwrap().id, id, "{refusal}");
+        assert_eq!(fixture.engine.prepare(&plan).await, Readiness::Ready);
+        assert_ne!(fixture.engine.start(&plan.service, 1).await.unwrap().id, id, "{refusal}");
         return;
     }
     panic!("no start was hit between its creation and its first instruction");
@@ -97,35 +99,38 @@ fn freeze_once_created(id: &str) {
 
 #[tokio::test]
 async fn an_image_that_is_built_again_takes_no_step_from_the_cache() {
-    let mut stage = set().await;
+    let mut fixture = set_up().await;
     // Without a base image no registry is asked.
     let dockerfile =
         Asset { path: "Dockerfile", bytes: b"FROM scratch\nCOPY Dockerfile /\n", executable: false };
     let first = image(&format!("again-{}", std::process::id()), &[dockerfile]);
-    stage.engine.ensure_image(&first).await.unwrap();
-    stage.images.push(first.reference());
-    let before_ms = stage.engine.packages_installed_ms(&first.reference()).await.unwrap().unwrap();
+
+    fixture.engine.ensure_image(&first).await.unwrap();
+    fixture.images.push(first.reference());
+    let before_ms = fixture.engine.packages_installed_ms(&first.reference()).await.unwrap().unwrap();
     assert!(before_ms <= thermidor_host::clock::unix_ms());
 
     // The engine counts whole seconds.
     tokio::time::sleep(Duration::from_millis(1100)).await;
-    let version = stage.engine.get_newest(&first).await.unwrap();
+    let version = fixture.engine.get_newest(&first).await.unwrap();
     let second = first.at_version(Some(version)).reference();
-    stage.images.push(second.clone());
-    let after_ms = stage.engine.packages_installed_ms(&second).await.unwrap().unwrap();
+    fixture.images.push(second.clone());
+    let after_ms = fixture.engine.packages_installed_ms(&second).await.unwrap().unwrap();
     assert!(after_ms > before_ms, "{before_ms}, then {after_ms}");
 }
 
 #[tokio::test]
 async fn a_dockerfile_of_today_is_built_by_buildkit() {
-    let mut stage = set().await;
+    let mut fixture = set_up().await;
+
     let script_of_programs = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/program");
     let found = std::process::Command::new(script_of_programs).arg("docker-buildx").output().unwrap();
     assert!(found.status.success(), "{found:?}");
     let plugin = String::from_utf8(found.stdout).unwrap();
-    // It is in the folder `cli-plugins` of these settings.
+    // The plugin is in the folder `cli-plugins` of these settings.
     let docker_settings = Path::new(plugin.trim_end()).ancestors().nth(2).unwrap().to_owned();
-    let engine = Engine::connect(EngineConfig { docker_settings, ..stage.config.clone() }).await.unwrap();
+    let engine = Engine::connect(EngineConfig { docker_settings, ..fixture.config.clone() }).await.unwrap();
+
     let dockerfile = format!(
         "FROM {BASE}\nARG TARGETOS\nCOPY --chmod=750 Dockerfile /note\n\
          RUN --mount=type=cache,target=/cache touch /cache/gone && echo warm $TARGETOS >/note\n"
@@ -133,23 +138,24 @@ async fn a_dockerfile_of_today_is_built_by_buildkit() {
     let asset = Asset { path: "Dockerfile", bytes: dockerfile.leak().as_bytes(), executable: false };
     let built = image(&format!("today-{}", std::process::id()), &[asset]);
     engine.ensure_image(&built).await.unwrap();
-    stage.images.push(built.reference());
+    fixture.images.push(built.reference());
 
     let checks =
         r#"[ "$(stat -c %a /note) $(xargs </note)" = "750 warm linux" ] && [ ! -e /cache/gone ] && exit 7"#;
     let plan = ContainerSpec { image: built, ..script("today", &format!("sleep 1; {checks}")) };
-    assert_eq!(stage.engine.prepare(&plan).await, Readiness::Ready);
-    stage.engine.start(&name("today"), 1).await.unwrap();
-    assert_eq!(stage.until(&name("today"), "its end", |found| !found.running).await.exit_code, Some(7));
+    assert_eq!(fixture.engine.prepare(&plan).await, Readiness::Ready);
+    fixture.engine.start(&name("today"), 1).await.unwrap();
+    assert_eq!(fixture.until(&name("today"), "its end", |found| !found.running).await.exit_code, Some(7));
 }
 
 #[tokio::test]
 async fn a_removal_waits_for_one_that_is_in_progress() {
-    let stage = set().await;
-    let engine = &stage.engine;
+    let fixture = set_up().await;
+    let engine = &fixture.engine;
     let notes = name("notes");
     assert_eq!(engine.prepare(&script("notes", "sleep infinity")).await, Readiness::Ready);
     engine.start(&notes, 1).await.unwrap();
+
     let remove = async || {
         engine.remove(&notes).await.unwrap();
         assert_eq!(engine.find(&notes).await.unwrap(), None);
@@ -157,8 +163,8 @@ async fn a_removal_waits_for_one_that_is_in_progress() {
     tokio::join!(remove(), remove());
 }
 
-/// An engine on the test's own socket, with short time limits.
-fn hasty(socket: &Path, dir: &Path) -> Engine {
+/// Returns an engine on the test's own socket, with short timeouts.
+fn engine_with_short_timeouts(socket: &Path, dir: &Path) -> Engine {
     let limit = Duration::from_millis(300);
     let limits = Limits { query: limit, action: limit, image: limit, image_silence: limit };
     let config = EngineConfig { socket: socket.to_owned(), limits, ..EngineConfig::new("t", dir) };
@@ -176,7 +182,8 @@ async fn a_docker_that_never_answers_causes_a_timeout_error() {
             kept.push(stream);
         }
     });
-    let engine = hasty(&socket, dir.path());
+
+    let engine = engine_with_short_timeouts(&socket, dir.path());
     let notes = name("notes");
     let all = async {
         vec![
@@ -188,26 +195,29 @@ async fn a_docker_that_never_answers_causes_a_timeout_error() {
             engine.remove(&notes).await.unwrap_err(),
         ]
     };
-    for error in tokio::time::timeout(PATIENCE, all).await.expect("a hang") {
+
+    for error in tokio::time::timeout(TIMEOUT, all).await.expect("a hang") {
         assert!(matches!(error, EngineError::Slow { .. }) && error.is_temporary(), "{error}");
         assert!(error.to_string().contains("did not answer within 0.3 s"), "{error}");
     }
+
     let ready = engine.prepare(&script("notes", "true")).await;
     assert!(
-        matches!(&ready, Readiness::Preparing(why) if why.contains("Docker did not answer")),
+        matches!(&ready, Readiness::Preparing(reason) if reason.contains("Docker did not answer")),
         "{ready:?}"
     );
     accepting.abort();
 }
 
-/// An engine that agrees on a version, describes a running container, and answers nothing else.
-async fn answer_questions_only(listener: UnixListener) {
+/// Plays an engine that agrees on a version, describes a running container, and responds to nothing else.
+async fn serve_queries_only(listener: UnixListener) {
     let mut kept = vec![];
     while let Ok((mut stream, _)) = listener.accept().await {
         let mut request = vec![0; 4096];
         let length = stream.read(&mut request).await.unwrap_or(0);
         let request = String::from_utf8_lossy(&request[..length]);
         let request = request.lines().next().unwrap_or_default().to_owned();
+
         let (status, body) = if request.contains("/version") {
             ("200 OK", r#"{"ApiVersion":"1.41"}"#)
         } else if request.contains("/json") {
@@ -216,9 +226,10 @@ async fn answer_questions_only(listener: UnixListener) {
             kept.push(stream);
             continue;
         };
+
         let head = format!("Content-Type: application/json\r\nContent-Length: {}", body.len());
-        let answer = format!("HTTP/1.1 {status}\r\n{head}\r\nConnection: close\r\n\r\n{body}");
-        stream.write_all(answer.as_bytes()).await.unwrap();
+        let response = format!("HTTP/1.1 {status}\r\n{head}\r\nConnection: close\r\n\r\n{body}");
+        stream.write_all(response.as_bytes()).await.unwrap();
     }
 }
 
@@ -226,21 +237,23 @@ async fn answer_questions_only(listener: UnixListener) {
 async fn a_docker_that_hangs_during_a_stop_is_detected_before_the_grace_period_ends() {
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join("hangs");
-    let answering = tokio::spawn(answer_questions_only(UnixListener::bind(&socket).unwrap()));
-    let engine = hasty(&socket, dir.path());
+    let server = tokio::spawn(serve_queries_only(UnixListener::bind(&socket).unwrap()));
+    let engine = engine_with_short_timeouts(&socket, dir.path());
     let notes = name("notes");
+
     let stopped = engine.stop(&notes, Duration::from_secs(3600));
-    let error = tokio::time::timeout(PATIENCE, stopped).await.expect("a hang").unwrap_err();
+    let error = tokio::time::timeout(TIMEOUT, stopped).await.expect("a hang").unwrap_err();
     assert!(matches!(error, EngineError::Slow { .. }), "{error}");
-    answering.abort();
+    server.abort();
 }
 
-/// An engine that refuses every request until it was asked for its version, as Docker refuses a client that is too old.
-async fn answer_once_agreed(listener: UnixListener, is_agreed: Arc<AtomicBool>) {
+/// Plays an engine that refuses every request until its version is queried, as Docker refuses a client that is too old.
+async fn serve_after_version_query(listener: UnixListener, is_agreed: Arc<AtomicBool>) {
     while let Ok((mut stream, _)) = listener.accept().await {
         let mut request = vec![0; 4096];
         let length = stream.read(&mut request).await.unwrap_or(0);
         let request = String::from_utf8_lossy(&request[..length]).into_owned();
+
         let (status, body) = if request.lines().next().is_some_and(|line| line.contains("/version")) {
             is_agreed.store(true, Ordering::SeqCst);
             ("200 OK", r#"{"ApiVersion":"1.44"}"#)
@@ -249,9 +262,10 @@ async fn answer_once_agreed(listener: UnixListener, is_agreed: Arc<AtomicBool>) 
         } else {
             ("400 Bad Request", r#"{"message":"client version 1.41 is too old"}"#)
         };
+
         let head = format!("Content-Type: application/json\r\nContent-Length: {}", body.len());
-        let answer = format!("HTTP/1.1 {status}\r\n{head}\r\nConnection: close\r\n\r\n{body}");
-        stream.write_all(answer.as_bytes()).await.unwrap();
+        let response = format!("HTTP/1.1 {status}\r\n{head}\r\nConnection: close\r\n\r\n{body}");
+        stream.write_all(response.as_bytes()).await.unwrap();
     }
 }
 
@@ -260,19 +274,21 @@ async fn the_api_version_is_agreed_on_again_after_an_upgrade_of_the_engine() {
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join("upgraded");
     let is_agreed = Arc::new(AtomicBool::new(false));
-    let start = || tokio::spawn(answer_once_agreed(UnixListener::bind(&socket).unwrap(), is_agreed.clone()));
+    let start =
+        || tokio::spawn(serve_after_version_query(UnixListener::bind(&socket).unwrap(), is_agreed.clone()));
     let engine = Engine::new(EngineConfig { socket: socket.clone(), ..EngineConfig::new("t", dir.path()) });
     let engine = engine.unwrap();
+
     let running = start();
     engine.ping().await.unwrap();
 
-    // It is upgraded between two calls.
+    // The engine is upgraded between two calls.
     is_agreed.store(false, Ordering::SeqCst);
     let error = engine.ping().await.unwrap_err();
     assert!(matches!(error, EngineError::Refused { status: 400, .. }), "{error}");
     engine.ping().await.unwrap();
 
-    // It is upgraded, and a call notices that it is away.
+    // The engine is upgraded, and a call notices that it is away.
     running.abort();
     assert!(running.await.unwrap_err().is_cancelled());
     std::fs::remove_file(&socket).unwrap();
@@ -287,14 +303,19 @@ async fn the_api_version_is_agreed_on_again_after_an_upgrade_of_the_engine() {
 #[tokio::test]
 async fn an_unreachable_docker_is_reported() {
     let dir = tempfile::tempdir().unwrap();
-    let nothing = hasty(&dir.path().join("none"), dir.path());
+    let nothing = engine_with_short_timeouts(&dir.path().join("none"), dir.path());
     let error = nothing.list().await.unwrap_err();
     assert!(matches!(error, EngineError::Gone { .. }), "{error}");
+
     // An engine that has not started yet says nothing about the service, so preparing continues.
     let ready = nothing.prepare(&script("notes", "true")).await;
-    assert!(matches!(&ready, Readiness::Preparing(why) if why.contains("can't reach Docker")), "{ready:?}");
+    assert!(
+        matches!(&ready, Readiness::Preparing(reason) if reason.contains("can't reach Docker")),
+        "{ready:?}"
+    );
+
     let socket = dir.path().join("deaf");
     drop(UnixListener::bind(&socket).unwrap());
-    let error = hasty(&socket, dir.path()).start(&name("notes"), 1).await.unwrap_err();
+    let error = engine_with_short_timeouts(&socket, dir.path()).start(&name("notes"), 1).await.unwrap_err();
     assert!(matches!(error, EngineError::Gone { .. }), "{error}");
 }

@@ -6,11 +6,11 @@ mod containers;
 
 use crate::engine::{TestEngine, podman};
 
-/// With control groups of version 1, Podman 4.3's monitor writes this into the folder in which the service was started,
-/// but Podman looks elsewhere.
-const TELLS_OOM: bool = false;
+/// With control groups of version 1, Podman 4.3's monitor reports an OOM kill in the folder in which the service
+/// was started, but Podman looks elsewhere.
+const REPORTS_OOM: bool = false;
 
-async fn set() -> TestEngine {
+async fn set_up() -> TestEngine {
     let socket = podman::socket().await;
     TestEngine::on(socket, Some(podman::cgroup_parent())).await
 }

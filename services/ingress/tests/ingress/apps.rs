@@ -1,8 +1,8 @@
 //! Containers on real bridges, behind the real rules: whom they see, and who reaches them.
 
-use crate::floating::{ip, leave_the_network};
-use crate::udp::{answer_all, ask};
-use crate::{Home, PATIENCE, echo, reads, rest, until};
+use crate::floating::{enter_new_network_namespace, ip};
+use crate::udp::{query, respond_to_all};
+use crate::{Home, TIMEOUT, assert_reads, echo, read_remaining, until};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::mpsc;
 use thermidor_host::container_netns::ContainerNetns;
@@ -28,19 +28,21 @@ struct Machine {
 }
 
 impl Machine {
-    /// Its interface `own0` is wired to `outside` here.
+    /// Creates a machine whose interface `own0` is wired to the interface `outside` of this namespace.
     async fn plug(outside: &str, commands: &[&str]) -> Self {
-        let (is, thread) = mpsc::channel();
+        let (thread_sender, thread) = mpsc::channel();
         let (lives, ends) = mpsc::channel::<()>();
         std::thread::spawn(move || {
-            leave_the_network();
-            is.send(rustix::thread::gettid().as_raw_nonzero().get().unsigned_abs()).unwrap();
+            enter_new_network_namespace();
+            thread_sender.send(rustix::thread::gettid().as_raw_nonzero().get().unsigned_abs()).unwrap();
             ends.recv().unwrap_err();
         });
         let thread: u32 = thread.recv().unwrap();
+
         ip(&format!("link add {outside} type veth peer name own0 netns {thread}"));
         ip(&format!("link set {outside} up"));
         let machine = Self { thread, namespace: ContainerNetns::of(thread).unwrap(), _lives: lives };
+
         let commands: Vec<String> = commands.iter().map(ToString::to_string).collect();
         let configure = move || {
             ip("link set own0 up");
@@ -51,13 +53,14 @@ impl Machine {
         machine
     }
 
-    /// Without IPv6, as Docker leaves it.
+    /// Creates a container without IPv6, as Docker leaves it.
     async fn container(bridge: &str, address: &str, gateway: &str) -> Self {
         let outside = format!("veth{}", address.rsplit('.').next().unwrap());
-        let (add, route) =
-            (format!("addr add {address}/29 dev own0"), format!("route add default via {gateway}"));
+        let add = format!("addr add {address}/29 dev own0");
+        let route = format!("route add default via {gateway}");
         let machine = Self::plug(&outside, &[&add, &route]).await;
         ip(&format!("link set {outside} master {bridge}"));
+
         machine
             .namespace
             .run(|| std::fs::write("/proc/sys/net/ipv6/conf/all/disable_ipv6", "1"))
@@ -67,7 +70,7 @@ impl Machine {
     }
 
     async fn connect(&self, to: SocketAddr) -> std::io::Result<TcpStream> {
-        let stream = self.namespace.run(move || std::net::TcpStream::connect_timeout(&to, PATIENCE)).await?;
+        let stream = self.namespace.run(move || std::net::TcpStream::connect_timeout(&to, TIMEOUT)).await?;
         stream.set_nonblocking(true)?;
         TcpStream::from_std(stream)
     }
@@ -78,9 +81,9 @@ impl Machine {
         UdpSocket::from_std(socket).unwrap()
     }
 
-    /// Tells clients over TCP and UDP whom it sees.
+    /// Responds to clients over TCP and UDP with the address from which they seem to come.
     async fn serve(&self, address: SocketAddr) {
-        answer_all(self.udp(address).await, "part");
+        respond_to_all(self.udp(address).await, "part");
         let listener = self.namespace.run(move || std::net::TcpListener::bind(address)).await.unwrap();
         listener.set_nonblocking(true).unwrap();
         let listener = TcpListener::from_std(listener).unwrap();
@@ -92,15 +95,15 @@ impl Machine {
         });
     }
 
-    /// As whom a part sees this machine over TCP.
+    /// Returns the address under which a part sees this machine over TCP.
     async fn seen_over_tcp(&self, server: SocketAddr) -> String {
-        String::from_utf8(rest(&mut self.connect(server).await.unwrap()).await.0).unwrap()
+        String::from_utf8(read_remaining(&mut self.connect(server).await.unwrap()).await.0).unwrap()
     }
 
-    /// The same over UDP, and whether it sees the client's port.
+    /// Returns the address under which a part sees this machine over UDP, and whether it sees the client's port.
     async fn seen_over_udp(&self, server: SocketAddr) -> (String, bool) {
         let client = self.udp(at(if server.is_ipv6() { "[::]:0" } else { "0.0.0.0:0" })).await;
-        let (_, seen) = ask(&client, server, "who").await;
+        let (_, seen) = query(&client, server, "who").await;
         (seen.ip().to_string(), seen.port() == client.local_addr().unwrap().port())
     }
 }
@@ -109,16 +112,18 @@ impl Machine {
 fn on_a_radiator(test: impl AsyncFnOnce(Machine, Machine) + Send) {
     assert!(rustix::process::geteuid().is_root(), "making a network namespace takes root");
     let body = move || {
-        leave_the_network();
+        enter_new_network_namespace();
         for (setting, value) in
             [("ip_forward", "1"), ("conf/all/rp_filter", "1"), ("conf/all/src_valid_mark", "1")]
         {
             std::fs::write(format!("/proc/sys/net/ipv4/{setting}"), value).unwrap();
         }
+
         for (bridge, gateway) in [(BRIDGE, GATEWAY), ("br-thm2", "172.16.240.9")] {
             ip(&format!("link add {bridge} up type bridge"));
             ip(&format!("addr add {gateway}/29 dev {bridge}"));
         }
+
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let part = Machine::container(BRIDGE, &PART.to_string(), GATEWAY).await;
@@ -132,6 +137,7 @@ fn on_a_radiator(test: impl AsyncFnOnce(Machine, Machine) + Send) {
                 ip(&format!("addr add 10.99.0.{number}/24 dev lan0"));
                 ip(&format!("addr add 2001:db8::{number}/64 dev lan0 nodad"));
             }
+
             let apps = AppRules {
                 bridges: [BRIDGE, "br-thm2"].map(str::to_owned).into(),
                 published_udp: [80].into(),
@@ -139,23 +145,27 @@ fn on_a_radiator(test: impl AsyncFnOnce(Machine, Machine) + Send) {
             };
             let rules =
                 FirewallRules { published: [80].into(), apps: Some(apps), ..FirewallRules::default() };
+
             let run_dir = tempfile::tempdir().unwrap();
             let mut firewall = Firewall::new(run_dir.path());
             firewall.update(&rules).await;
             // The second time all routing rules are there already.
             firewall.verify(&rules).await;
             assert_eq!(firewall.failure(), None);
+
             test(part, neighbour).await;
         });
     };
     std::thread::scope(|scope| scope.spawn(body).join().unwrap());
 }
 
-/// A home whose app runs on member 1 and publishes these ports over TCP and UDP. The members listen at these addresses.
+/// Returns a home whose app runs on member 1 and publishes these ports over TCP and UDP. The members listen at the
+/// addresses in `listen`.
 async fn home_of(part: &Machine, ports: &[u16], listen: [&[&str]; 3]) -> Home {
     let mut home = Home::new(at("127.0.0.1:9"), false);
     let tcp = ports.iter().copied().collect();
     let backend_v6 = give_ipv6(part.thread, PART, &tcp).await.unwrap();
+
     let route = &mut home.table.services[0];
     route.ports = ports
         .iter()
@@ -165,10 +175,12 @@ async fn home_of(part: &Machine, ports: &[u16], listen: [&[&str]; 3]) -> Home {
     route.parts =
         vec![PartRoute { backend: Some(PART.into()), backend_v6, tcp, udp, ..PartRoute::default() }];
     home.publish_routes();
+
     for (radiator, ips) in home.radiators.iter_mut().zip(listen) {
         radiator.task.take().unwrap().abort();
         radiator.begin_on(ips.iter().map(|ip| ip.parse().unwrap()).collect());
     }
+
     for (radiator, ips) in home.radiators.iter().zip(listen) {
         let count = ips.len() * ports.len();
         until("the ports", || {
@@ -188,6 +200,7 @@ fn an_app_sees_its_clients_and_serves_them_also_without_the_rules() {
         let home =
             home_of(&part, &[80, 81], [&["10.99.0.2", "2001:db8::2"], &["10.99.0.3", "2001:db8::3"], &[]])
                 .await;
+
         // Member 2 has the addresses that end with 3, and passes its clients on.
         for number in [2, 3] {
             for (server, client) in [
@@ -198,6 +211,7 @@ fn an_app_sees_its_clients_and_serves_them_also_without_the_rules() {
                 assert_eq!(neighbour.seen_over_udp(at(&server)).await, (client.to_owned(), true));
             }
         }
+
         let ipv4_only = at("[2001:db8::2]:81");
         assert_eq!(neighbour.seen_over_tcp(ipv4_only).await, GATEWAY);
         assert_eq!(neighbour.seen_over_udp(ipv4_only).await.0, GATEWAY);
@@ -207,16 +221,20 @@ fn an_app_sees_its_clients_and_serves_them_also_without_the_rules() {
         let server = at("10.99.0.2:80");
         assert_eq!(part.seen_over_tcp(server).await, GATEWAY, "a container as the client");
         assert_eq!(part.seen_over_udp(server).await.0, GATEWAY);
-        assert_eq!(rest(&mut TcpStream::connect(server).await.unwrap()).await.0, GATEWAY.as_bytes());
+        assert_eq!(
+            read_remaining(&mut TcpStream::connect(server).await.unwrap()).await.0,
+            GATEWAY.as_bytes()
+        );
+
         let one_port = neighbour.udp(at("0.0.0.0:0")).await;
         for server in [server, at("10.99.0.3:80")] {
-            assert_eq!(ask(&one_port, server, "who").await.1.ip().to_string(), "10.99.0.9");
+            assert_eq!(query(&one_port, server, "who").await.1.ip().to_string(), "10.99.0.9");
         }
         assert!(home.radiators[0].status().clients_unseen.is_empty());
 
         remove_rules(home.radiators[0].dir.path()).await.unwrap();
         assert_eq!(neighbour.seen_over_tcp(server).await, GATEWAY);
-        assert_eq!(ask(&one_port, server, "still").await.1.ip().to_string(), GATEWAY, "a flow from before");
+        assert_eq!(query(&one_port, server, "still").await.1.ip().to_string(), GATEWAY, "a flow from before");
         until("it being said", || !home.radiators[0].status().clients_unseen.is_empty()).await;
     });
 }
@@ -231,6 +249,7 @@ fn port_53_is_opened_beside_the_radiators_own_name_servers_and_for_the_lan_only(
         part.serve(at("0.0.0.0:53")).await;
         part.serve(at("0.0.0.0:80")).await;
         let mut home = home_of(&part, &[53, 80], [&["0.0.0.0"], &[], &[]]).await;
+
         let own = at("10.99.0.2:53");
         let floating = at("10.99.0.50:53");
         home.table.dns_addresses = dns_addresses(own.ip()).await.unwrap();
@@ -241,6 +260,7 @@ fn port_53_is_opened_beside_the_radiators_own_name_servers_and_for_the_lan_only(
             status.listening.contains(&floating) && status.failed.is_empty() && status.failed_udp.is_empty()
         })
         .await;
+
         ip("addr add 10.99.0.50/32 dev lan0");
         for server in [own, floating] {
             assert_eq!(neighbour.seen_over_tcp(server).await, "10.99.0.9");
@@ -253,6 +273,7 @@ fn port_53_is_opened_beside_the_radiators_own_name_servers_and_for_the_lan_only(
             Machine::plug("wan0", &["addr add 203.0.113.9/24 dev own0", "route add default via 203.0.113.2"])
                 .await;
         ip("addr add 203.0.113.2/24 dev wan0");
+
         let other = at("10.99.0.2:80");
         let asks_dns = outsider.udp(at("0.0.0.0:0")).await;
         assert_eq!(outsider.seen_over_tcp(other).await, "203.0.113.9");
@@ -305,9 +326,10 @@ fn a_port_answers_ipv6_from_outside_only_if_it_is_opened_or_the_prefix_becomes_t
         let comes_to_see = async |wanted: &str| {
             for server in servers {
                 let asking = async { while outsider.seen_over_tcp(server).await != wanted {} };
-                tokio::time::timeout(PATIENCE, asking).await.expect(wanted);
+                tokio::time::timeout(TIMEOUT, asking).await.expect(wanted);
             }
         };
+
         home.table.open_to_internet.insert(home.table.services[0].name.clone());
         home.publish_routes();
         comes_to_see("2001:db8:bad::9").await;
@@ -332,12 +354,14 @@ fn only_the_web_server_gets_through_an_inner_port() {
         home.table.services[0].parts =
             vec![PartRoute { backend: Some(site.ip()), inner, ..PartRoute::default() }];
         home.publish_routes();
+
         // The web server runs on member 2, the site on member 1.
         home.table.web_server = Some(PART.into());
         home.table.save(home.radiators[1].dir.path()).unwrap();
         let gateway = SocketAddr::new(GATEWAY.parse().unwrap(), INNER_PORT);
         until("the inner port", || home.radiators[1].status().listening.contains(&gateway)).await;
-        reads(&mut web.connect(gateway).await.unwrap(), "site").await;
+
+        assert_reads(&mut web.connect(gateway).await.unwrap(), "site").await;
 
         assert!(neighbour.connect(SocketAddr::from(([10, 99, 0, 2], INNER_PORT))).await.is_err());
         assert_eq!(neighbour.seen_over_tcp(gateway).await, "", "it has a route to the bridge");
@@ -354,12 +378,14 @@ fn a_loopback_port_answers_on_a_radiator_and_not_on_the_lan() {
         let loopback = [(8080, site.port())].into();
         home.table.services[0].parts =
             vec![PartRoute { backend: Some(site.ip()), loopback, ..PartRoute::default() }];
+
         // The members share one loopback here, so the standby takes the port first.
         let local = at("127.0.0.1:8080");
         home.table.save(home.radiators[1].dir.path()).unwrap();
         until("the loopback port", || home.radiators[1].status().listening.contains(&local)).await;
         home.publish_routes();
-        reads(&mut TcpStream::connect(local).await.unwrap(), "site").await;
+
+        assert_reads(&mut TcpStream::connect(local).await.unwrap(), "site").await;
         assert!(neighbour.connect(at("10.99.0.2:8080")).await.is_err());
     });
 }
@@ -370,9 +396,11 @@ fn parts_reach_one_another_on_their_own_network_only() {
         part.serve(SocketAddr::from((Ipv6Addr::UNSPECIFIED, 80))).await;
         neighbour.serve(at("0.0.0.0:80")).await;
         let to_part = SocketAddr::new(IpAddr::V4(PART), 80);
+
         let sibling = Machine::container(BRIDGE, "172.16.240.3", GATEWAY).await;
         assert_eq!(sibling.seen_over_tcp(to_part).await, "172.16.240.3");
         assert_eq!(sibling.seen_over_udp(to_part).await.0, "172.16.240.3");
+
         let other = Machine::container("br-thm2", "172.16.240.10", "172.16.240.9").await;
         for (from, to) in [(&other, to_part), (&neighbour, to_part), (&part, at("10.99.0.9:80"))] {
             assert_eq!(

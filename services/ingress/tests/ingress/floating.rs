@@ -1,6 +1,8 @@
 //! A floating address that leaves a radiator, as a client on another machine sees it.
 
-use crate::{Home, PATIENCE, echo, greet_all, port, reads, rest, soon, stays_silent, until};
+use crate::{
+    Home, TIMEOUT, assert_reads, assert_silent, echo, greet_all, port, read_remaining, until, with_timeout,
+};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::process::Command;
 use std::sync::mpsc;
@@ -37,7 +39,7 @@ impl Neighbour {
 }
 
 /// Moves the calling thread into a new network namespace, which ends with it.
-pub fn leave_the_network() {
+pub fn enter_new_network_namespace() {
     #[allow(deprecated)] // a thread of our own, which shares no network with what it does
     rustix::thread::unshare(rustix::thread::UnshareFlags::NEWNET).unwrap();
     ip("link set lo up");
@@ -46,14 +48,15 @@ pub fn leave_the_network() {
 /// Runs a test on a machine with one neighbour.
 fn on_a_lan(test: impl AsyncFnOnce(Neighbour) + Send) {
     assert!(rustix::process::geteuid().is_root(), "making a network namespace takes root");
+
     let (to, receiver) = mpsc::channel::<SocketAddr>();
     let (connects, connected) = mpsc::channel();
-    let (is, thread) = mpsc::channel();
+    let (thread_sender, thread) = mpsc::channel();
     let (plug, plugged) = mpsc::channel();
     std::thread::scope(|scope| {
         scope.spawn(move || {
-            leave_the_network();
-            is.send(rustix::thread::gettid().as_raw_nonzero()).unwrap();
+            enter_new_network_namespace();
+            thread_sender.send(rustix::thread::gettid().as_raw_nonzero()).unwrap();
             plugged.recv().unwrap();
             ip("addr add 10.99.0.9/24 dev ing1");
             ip("addr add 2001:db8::9/64 dev ing1 nodad");
@@ -62,11 +65,11 @@ fn on_a_lan(test: impl AsyncFnOnce(Neighbour) + Send) {
             nft("table inet router { chain in { type filter hook input priority 0; ct state invalid drop; }; }");
             connects.send(None).unwrap();
             for to in receiver {
-                connects.send(Some(std::net::TcpStream::connect_timeout(&to, PATIENCE).unwrap())).unwrap();
+                connects.send(Some(std::net::TcpStream::connect_timeout(&to, TIMEOUT).unwrap())).unwrap();
             }
         });
         let body = scope.spawn(move || {
-            leave_the_network();
+            enter_new_network_namespace();
             ip("link add ing0 type veth peer name ing1");
             ip(&format!("link set ing1 netns {}", thread.recv().unwrap()));
             ip("addr add 10.99.0.2/24 dev ing0");
@@ -87,6 +90,7 @@ fn connections_end_when_the_floating_address_moves_away() {
         let (backend, _) = echo("hello").await;
         let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut home = Home::new(backend, false);
+
         // Mail runs here. Of the other services one is behind a tunnel, one sends no greeting, and one runs nowhere.
         let mail = home.table.services[0].clone();
         for (name, active, target) in [
@@ -101,11 +105,13 @@ fn connections_end_when_the_floating_address_moves_away() {
             }
         }
         home.publish_routes();
+
         let everywhere: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
         for radiator in &mut home.radiators {
             radiator.task.take().unwrap().abort();
             radiator.begin_on(if radiator.node == 1 { everywhere.to_vec() } else { vec![] });
         }
+
         let ports: Vec<u16> = home.table.services.iter().map(|route| route.ports[0].published).collect();
         let open = |at: IpAddr| ports.iter().map(move |port| SocketAddr::new(at, *port));
         until("listening", || {
@@ -117,22 +123,27 @@ fn connections_end_when_the_floating_address_moves_away() {
         for (address, prefix) in [("10.99.0.50", 24), ("2001:db8::50", 64)] {
             for guard_dies in [false, true] {
                 let floating = Floating { ip: address.parse().unwrap(), prefix, interface: None };
-                let mut keeper = AddressController::start(Some(floating.clone()), Some(1)).unwrap();
-                soon("the address", async { while keeper.changed().await != Some(AddressStatus::There) {} })
-                    .await;
+                let mut controller = AddressController::start(Some(floating.clone()), Some(1)).unwrap();
+                with_timeout("the address", async {
+                    while controller.changed().await != Some(AddressStatus::There) {}
+                })
+                .await;
+
                 let mut clients: Vec<TcpStream> = open(floating.ip).map(|to| neighbour.connect(to)).collect();
-                reads(&mut clients[0], "hello").await;
-                reads(&mut clients[1], "hello").await;
+                assert_reads(&mut clients[0], "hello").await;
+                assert_reads(&mut clients[1], "hello").await;
                 let early = tokio::time::timeout(Duration::from_millis(300), clients[3].read_u8()).await;
                 assert!(early.is_err(), "nothing ends while the address is here: {early:?}");
+
                 if guard_dies {
-                    drop(keeper);
+                    drop(controller);
                 } else {
-                    keeper.set_epoch(None);
+                    controller.set_epoch(None);
                 }
+
                 for client in &mut clients {
-                    let (said, clean) = rest(client).await;
-                    assert!(said.is_empty() && !clean, "not reset: {said:?}");
+                    let (received, clean) = read_remaining(client).await;
+                    assert!(received.is_empty() && !clean, "not reset: {received:?}");
                 }
             }
         }
@@ -146,6 +157,7 @@ async fn listen_everywhere(home: &mut Home) {
     let port = home.published;
     radiator.task.take().unwrap().abort();
     radiator.begin_on(everywhere.to_vec());
+
     for radiator in &mut home.radiators[1..] {
         radiator.task.take().unwrap().abort();
     }
@@ -153,8 +165,9 @@ async fn listen_everywhere(home: &mut Home) {
     until("listening", || everywhere.iter().all(listens)).await;
 }
 
-async fn becomes(keeper: &mut AddressController, wanted: AddressStatus) {
-    soon("the address", async { while keeper.changed().await.as_ref() != Some(&wanted) {} }).await;
+async fn wait_for_status(controller: &mut AddressController, wanted: AddressStatus) {
+    with_timeout("the address", async { while controller.changed().await.as_ref() != Some(&wanted) {} })
+        .await;
 }
 
 #[test]
@@ -163,29 +176,32 @@ fn a_waiting_client_outlasts_a_short_absence_of_the_address() {
         let service = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut home = Home::new(service.local_addr().unwrap(), false);
         listen_everywhere(&mut home).await;
-        let floating = Floating { ip: "10.99.0.50".parse().unwrap(), prefix: 24, interface: None };
-        let mut keeper = AddressController::start(Some(floating.clone()), Some(1)).unwrap();
-        becomes(&mut keeper, AddressStatus::There).await;
-        let mut client = neighbour.connect(SocketAddr::new(floating.ip, home.published));
-        let (mut slow_to_greet, _) = soon("the attempt", service.accept()).await.unwrap();
-        // Meanwhile the ingress learns of each change.
-        let pause = Duration::from_millis(300);
-        tokio::time::sleep(pause).await;
 
-        keeper.set_epoch(None);
-        becomes(&mut keeper, AddressStatus::Gone).await;
-        tokio::time::sleep(pause).await;
-        keeper.set_epoch(Some(2));
-        becomes(&mut keeper, AddressStatus::There).await;
+        let floating = Floating { ip: "10.99.0.50".parse().unwrap(), prefix: 24, interface: None };
+        let mut controller = AddressController::start(Some(floating.clone()), Some(1)).unwrap();
+        wait_for_status(&mut controller, AddressStatus::There).await;
+
+        let mut client = neighbour.connect(SocketAddr::new(floating.ip, home.published));
+        let (mut slow_to_greet, _) = with_timeout("the attempt", service.accept()).await.unwrap();
+        // Meanwhile the ingress learns of each change.
+        let delay = Duration::from_millis(300);
+        tokio::time::sleep(delay).await;
+
+        controller.set_epoch(None);
+        wait_for_status(&mut controller, AddressStatus::Gone).await;
+        tokio::time::sleep(delay).await;
+        controller.set_epoch(Some(2));
+        wait_for_status(&mut controller, AddressStatus::There).await;
+
         slow_to_greet.write_all(b"hello").await.unwrap();
-        reads(&mut client, "hello").await;
+        assert_reads(&mut client, "hello").await;
     });
 }
 
 /// The floating address of member 1, as its guard holds it in epoch 7.
 struct LeasedAddress {
     ip: IpAddr,
-    keeper: AddressController,
+    controller: AddressController,
 }
 
 impl LeasedAddress {
@@ -195,21 +211,21 @@ impl LeasedAddress {
         home.publish_routes();
         listen_everywhere(home).await;
         let mut address =
-            Self { ip: floating.ip, keeper: AddressController::start(Some(floating), None).unwrap() };
+            Self { ip: floating.ip, controller: AddressController::start(Some(floating), None).unwrap() };
         address.hold(home).await;
         address
     }
 
     async fn hold(&mut self, home: &Home) {
         home.radiators[0].page.set(ADDRESS, PageLease { epoch: 7, until_ns: u64::MAX }).unwrap();
-        self.keeper.set_epoch(Some(7));
-        becomes(&mut self.keeper, AddressStatus::There).await;
+        self.controller.set_epoch(Some(7));
+        wait_for_status(&mut self.controller, AddressStatus::There).await;
     }
 
     async fn pause(&mut self, home: &Home) {
         home.radiators[0].page.set(ADDRESS, PageLease { epoch: 7, until_ns: boottime_ns() }).unwrap();
-        self.keeper.set_epoch(None);
-        becomes(&mut self.keeper, AddressStatus::Gone).await;
+        self.controller.set_epoch(None);
+        wait_for_status(&mut self.controller, AddressStatus::Gone).await;
     }
 }
 
@@ -219,34 +235,36 @@ fn clients_outlast_a_pause_of_the_address_and_are_reset_when_it_is_lost() {
         let service = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut home = Home::new(service.local_addr().unwrap(), false);
         let mut address = LeasedAddress::begin(&mut home).await;
+
         let at = SocketAddr::new(address.ip, home.published);
         let mut served = neighbour.connect(at);
-        let (mut session, _) = soon("the attempt", service.accept()).await.unwrap();
+        let (mut session, _) = with_timeout("the attempt", service.accept()).await.unwrap();
         session.write_all(b"hello").await.unwrap();
-        reads(&mut served, "hello").await;
+        assert_reads(&mut served, "hello").await;
+
         let mut waiting = neighbour.connect(at);
-        let (mut slow_to_greet, _) = soon("the attempt", service.accept()).await.unwrap();
+        let (mut slow_to_greet, _) = with_timeout("the attempt", service.accept()).await.unwrap();
 
         address.pause(&home).await;
         session.write_all(b"news").await.unwrap();
         // Longer than a waiting client outlasts an address without a lease.
         tokio::time::sleep(Duration::from_secs(3)).await;
-        tokio::join!(stays_silent(&mut served), stays_silent(&mut waiting));
+        tokio::join!(assert_silent(&mut served), assert_silent(&mut waiting));
 
         address.hold(&home).await;
-        reads(&mut served, "news").await;
+        assert_reads(&mut served, "news").await;
         slow_to_greet.write_all(b"hello").await.unwrap();
-        reads(&mut waiting, "hello").await;
+        assert_reads(&mut waiting, "hello").await;
         served.write_all(b"thanks").await.unwrap();
-        reads(&mut session, "thanks").await;
+        assert_reads(&mut session, "thanks").await;
 
         address.pause(&home).await;
         home.radiators[0].page.set(ADDRESS, PageLease { epoch: 7, until_ns: 0 }).unwrap();
-        assert_eq!(rest(&mut served).await, (vec![], false));
+        assert_eq!(read_remaining(&mut served).await, (vec![], false));
     });
 }
 
-/// That radiator has not heard of its loss, so its kernel sends the command again when the network returns.
+/// The paused radiator does not know of its loss, so its kernel sends the command again when the network returns.
 #[test]
 fn a_command_from_a_paused_address_is_refused_once_another_radiator_has_that_address() {
     on_a_lan(async |neighbour| {
@@ -255,27 +273,31 @@ fn a_command_from_a_paused_address_is_refused_once_another_radiator_has_that_add
         home.table.services[0].active = Some(2);
         home.radiators[1].lease(home.table.services[0].epoch, u64::MAX);
         let mut address = LeasedAddress::begin(&mut home).await;
+
         // All members share this network, so only the holder may be told the address.
         let mut table = Routes { floating_address: None, ..home.table.clone() };
         table.save(home.radiators[1].dir.path()).unwrap();
         home.radiators[1].begin_on(vec![]);
+
         let mut client = neighbour.connect(SocketAddr::new(address.ip, home.published));
-        let (mut session, _) = soon("the attempt", service.accept()).await.unwrap();
+        let (mut session, _) = with_timeout("the attempt", service.accept()).await.unwrap();
         session.write_all(b"hello").await.unwrap();
-        reads(&mut client, "hello").await;
+        assert_reads(&mut client, "hello").await;
 
         let tunnel = home.radiators[1].tunnel.port();
         nft(&format!(
             "table inet cut {{ chain in {{ type filter hook input priority 0; tcp dport {tunnel} drop; tcp sport {tunnel} drop; }}; }}"
         ));
         client.write_all(b"MOVE").await.unwrap();
-        stays_silent(&mut session).await;
+        assert_silent(&mut session).await;
         address.pause(&home).await;
+
         table.oldest_address_epoch = 8;
         table.save(home.radiators[1].dir.path()).unwrap();
-        stays_silent(&mut client).await;
+        assert_silent(&mut client).await;
+
         nft("delete table inet cut");
-        assert_eq!(rest(&mut session).await.0, b"");
+        assert_eq!(read_remaining(&mut session).await.0, b"");
     });
 }
 
@@ -290,20 +312,23 @@ fn what_a_cut_off_client_has_sent_does_not_arrive_when_the_network_returns() {
         home.publish_routes();
         listen_everywhere(&mut home).await;
         home.radiators[1].begin_on(vec![]);
+
         let floating = Floating { ip: "10.99.0.50".parse().unwrap(), prefix: 24, interface: None };
-        let mut keeper = AddressController::start(Some(floating.clone()), Some(1)).unwrap();
-        becomes(&mut keeper, AddressStatus::There).await;
+        let mut controller = AddressController::start(Some(floating.clone()), Some(1)).unwrap();
+        wait_for_status(&mut controller, AddressStatus::There).await;
+
         let mut client = neighbour.connect(SocketAddr::new(floating.ip, home.published));
-        let (mut session, _) = soon("the attempt", service.accept()).await.unwrap();
+        let (mut session, _) = with_timeout("the attempt", service.accept()).await.unwrap();
         session.write_all(b"hello").await.unwrap();
-        reads(&mut client, "hello").await;
+        assert_reads(&mut client, "hello").await;
 
         // The radiators reach each other on the loopback of this test's own network.
         nft("table inet cut { chain in { type filter hook input priority 0; iifname \"lo\" drop; }; }");
         client.write_all(b"MOVE").await.unwrap();
         tokio::time::sleep(Duration::from_millis(100)).await;
-        keeper.set_epoch(None);
-        assert_eq!(rest(&mut client).await, (vec![], false), "the client is reset");
+        controller.set_epoch(None);
+        assert_eq!(read_remaining(&mut client).await, (vec![], false), "the client is reset");
+
         nft("delete table inet cut");
         let late = tokio::time::timeout(Duration::from_secs(3), session.read_u8()).await;
         assert!(!matches!(late, Ok(Ok(_))), "the command arrived: {late:?}");
@@ -317,12 +342,14 @@ fn an_address_that_is_leaving_serves_its_waiting_clients_and_holds_new_ones_back
             let service = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let mut home = Home::new(service.local_addr().unwrap(), false);
             listen_everywhere(&mut home).await;
+
             let floating = Floating { ip: address.parse().unwrap(), prefix, interface: None };
-            let mut keeper = AddressController::start(Some(floating.clone()), Some(1)).unwrap();
-            becomes(&mut keeper, AddressStatus::There).await;
+            let mut controller = AddressController::start(Some(floating.clone()), Some(1)).unwrap();
+            wait_for_status(&mut controller, AddressStatus::There).await;
+
             let at = SocketAddr::new(floating.ip, home.published);
             let mut waiting = neighbour.connect(at);
-            let (mut slow_to_greet, _) = soon("the attempt", service.accept()).await.unwrap();
+            let (mut slow_to_greet, _) = with_timeout("the attempt", service.accept()).await.unwrap();
 
             let leaving = LeavingAddress { ip: floating.ip, epoch: 1 };
             let drain = |is_done| Some(DrainStatus { address: leaving, is_done });
@@ -331,19 +358,22 @@ fn an_address_that_is_leaving_serves_its_waiting_clients_and_holds_new_ones_back
             until("the drain", || home.radiators[0].status().drain.is_some()).await;
             tokio::time::sleep(Duration::from_secs(1)).await;
             assert_eq!(home.radiators[0].status().drain, drain(false), "a client waits");
+
             slow_to_greet.write_all(b"hello").await.unwrap();
-            reads(&mut waiting, "hello").await;
+            assert_reads(&mut waiting, "hello").await;
             greet_all(service, "hello");
             until("the end of the drain", || home.radiators[0].status().drain == drain(true)).await;
 
             let mut late = std::pin::pin!(TcpStream::connect(at));
-            let answer = tokio::time::timeout(Duration::from_millis(300), &mut late).await;
-            assert!(answer.is_err(), "neither accepted nor refused: {answer:?}");
-            reads(&mut neighbour.connect(SocketAddr::new(own.parse().unwrap(), at.port())), "hello").await;
+            let response = tokio::time::timeout(Duration::from_millis(300), &mut late).await;
+            assert!(response.is_err(), "neither accepted nor refused: {response:?}");
+            assert_reads(&mut neighbour.connect(SocketAddr::new(own.parse().unwrap(), at.port())), "hello")
+                .await;
+
             // This radiator stands in for the next holder.
             home.table.leaving_address = None;
             home.publish_routes();
-            reads(&mut soon("the repeated SYN", late).await.unwrap(), "hello").await;
+            assert_reads(&mut with_timeout("the repeated SYN", late).await.unwrap(), "hello").await;
         }
     });
 }
@@ -359,34 +389,40 @@ fn the_next_holder_resets_the_silent_clients_of_one_that_has_lost_its_power() {
             let mut home = Home::new(backend, false);
             listen_everywhere(&mut home).await;
             home.radiators[1].begin_on(vec![]);
+
             // All members share this network, so only the holder may be told the address.
             let floating = Floating { ip: address.parse().unwrap(), prefix, interface: None };
             let table = Routes { floating_address: Some(floating.ip), ..home.table.clone() };
             table.save(home.radiators[0].dir.path()).unwrap();
-            let mut keeper = AddressController::start(Some(floating.clone()), Some(1)).unwrap();
-            becomes(&mut keeper, AddressStatus::There).await;
+            let mut controller = AddressController::start(Some(floating.clone()), Some(1)).unwrap();
+            wait_for_status(&mut controller, AddressStatus::There).await;
+
             let at = SocketAddr::new(floating.ip, home.published);
             let mut clients = Vec::from([(); CLIENTS + 1].map(|()| neighbour.connect(at)));
             for client in &mut clients {
-                reads(client, "hello").await;
+                assert_reads(client, "hello").await;
             }
+
             until("the list", || home.radiators[1].status().clients_elsewhere == CLIENTS + 1).await;
             clients.pop();
             until("the shorter list", || home.radiators[1].status().clients_elsewhere == CLIENTS).await;
 
+            // Member 1 disappears without a packet to its clients.
             nft(
                 "table inet cut { chain out { type filter hook output priority 0; oifname \"ing0\" drop; }; }",
             );
-            keeper.set_epoch(None);
-            becomes(&mut keeper, AddressStatus::Gone).await;
+            controller.set_epoch(None);
+            wait_for_status(&mut controller, AddressStatus::Gone).await;
             let sockets =
                 || Command::new("ss").args(["-Htn", "src", &at.to_string()]).output().unwrap().stdout;
             until("the kernel to forget them", || !String::from_utf8(sockets()).unwrap().contains("ESTAB"))
                 .await;
+
             let lost = home.radiators[0].task.take().unwrap();
             lost.abort();
             assert!(lost.await.unwrap_err().is_cancelled());
             nft("delete table inet cut");
+
             let early = tokio::time::timeout(Duration::from_millis(300), clients[0].read_u8()).await;
             assert!(early.is_err(), "the client has noticed nothing: {early:?}");
 
@@ -394,12 +430,13 @@ fn the_next_holder_resets_the_silent_clients_of_one_that_has_lost_its_power() {
             if heir == 0 {
                 home.radiators[0].begin_on(vec![Ipv4Addr::UNSPECIFIED.into()]);
             }
-            keeper.set_epoch(Some(2));
+
+            controller.set_epoch(Some(2));
             for client in &mut clients {
-                assert_eq!(rest(client).await, (vec![], false), "at {address}");
+                assert_eq!(read_remaining(client).await, (vec![], false), "at {address}");
             }
-            keeper.set_epoch(None);
-            becomes(&mut keeper, AddressStatus::Gone).await;
+            controller.set_epoch(None);
+            wait_for_status(&mut controller, AddressStatus::Gone).await;
         }
     });
 }

@@ -3,7 +3,7 @@
 use super::*;
 use tokio::net::TcpSocket;
 
-/// A home whose first ingress takes so many clients, and a second port of its service.
+/// Returns a home whose first ingress takes so many clients, and a second port of its service.
 async fn limited_home(connections_max: usize) -> (Home, u16) {
     let (backend, _) = echo("hello").await;
     let mut home = Home::new(backend, false);
@@ -11,12 +11,14 @@ async fn limited_home(connections_max: usize) -> (Home, u16) {
     let route = PortRoute { published: second, target: backend.port(), proxy_protocol: false };
     home.table.services[0].ports.push(route);
     home.publish_routes();
+
     let radiator = &mut home.radiators[0];
-    // It has not run yet.
+    // The ingress that the home has spawned has not run yet.
     radiator.task.take().unwrap().abort();
     let dir = radiator.dir.path();
     let mut options = IngressOptions::new(dir, &dir.join("leases"), radiator.link.clone(), radiator.tunnel);
-    (options.listen, options.connections_max) = (vec![radiator.ip()], connections_max);
+    options.listen = vec![radiator.ip()];
+    options.connections_max = connections_max;
     radiator.task = Some(tokio::spawn(run(options, radiator.ending.clone())));
     (home, second)
 }
@@ -27,18 +29,20 @@ async fn connect_from(home: &Home, client: u8, port: u16) -> TcpStream {
     radiator.listens(port).await;
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind((Ipv4Addr::new(127, 0, 8, client), 0).into()).unwrap();
-    soon("a connection", socket.connect((radiator.ip(), port).into())).await.unwrap()
+    with_timeout("a connection", socket.connect((radiator.ip(), port).into())).await.unwrap()
 }
 
 #[tokio::test]
 async fn connections_beyond_the_limit_have_to_wait() {
     let (home, _) = limited_home(1).await;
     let mut first = home.connect(1).await;
-    reads(&mut first, "hello").await;
+    assert_reads(&mut first, "hello").await;
+
     let mut second = home.connect(1).await;
     assert!(tokio::time::timeout(Duration::from_millis(200), second.read_u8()).await.is_err());
+
     drop(first);
-    reads(&mut second, "hello").await;
+    assert_reads(&mut second, "hello").await;
 }
 
 #[tokio::test]
@@ -48,11 +52,12 @@ async fn the_clients_of_one_port_leave_room_at_another() {
     for client in 1..=8 {
         crowd.push(connect_from(&home, client, home.published).await);
     }
+
     for served in &mut crowd[..4] {
-        reads(served, "hello").await;
+        assert_reads(served, "hello").await;
     }
     assert!(tokio::time::timeout(Duration::from_millis(200), crowd[4].read_u8()).await.is_err());
-    reads(&mut connect_from(&home, 9, other_port).await, "hello").await;
+    assert_reads(&mut connect_from(&home, 9, other_port).await, "hello").await;
 }
 
 #[tokio::test]
@@ -62,9 +67,10 @@ async fn one_client_leaves_room_for_another() {
     for _ in 0..8 {
         held.push(connect_from(&home, 1, home.published).await);
     }
-    reads(&mut connect_from(&home, 2, home.published).await, "hello").await;
-    reads(&mut held[1], "hello").await;
-    assert!(rest(&mut held[2]).await.0.is_empty(), "it is beyond the client's share");
+
+    assert_reads(&mut connect_from(&home, 2, home.published).await, "hello").await;
+    assert_reads(&mut held[1], "hello").await;
+    assert!(read_remaining(&mut held[2]).await.0.is_empty(), "it is beyond the client's share");
 }
 
 #[tokio::test]
@@ -72,11 +78,13 @@ async fn silent_connections_to_the_tunnel_port_make_room_for_a_member() {
     let home = Home::new(echo("hello").await.0, false);
     let radiator = &home.radiators[0];
     radiator.listens(home.published).await;
+
     let mut silent = Vec::new();
     for _ in 0..260 {
         silent.push(TcpStream::connect(radiator.tunnel).await.unwrap());
     }
-    // Sooner than the time limit for opening a tunnel.
+
+    // The first connection is closed before the timeout for opening a tunnel.
     assert!(tokio::time::timeout(Duration::from_secs(1), silent[0].read_u8()).await.unwrap().is_err());
-    reads(&mut home.connect(2).await, "hello").await;
+    assert_reads(&mut home.connect(2).await, "hello").await;
 }

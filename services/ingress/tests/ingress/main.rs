@@ -33,7 +33,7 @@ use tokio_rustls::TlsConnector;
 use tokio_util::sync::CancellationToken;
 
 /// Nothing here takes this long; a test that waits longer has failed.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// Ports of these tests, outside the range that the kernel gives to clients.
 static NEXT_PORT: AtomicU16 = AtomicU16::new(21_000);
 
@@ -41,12 +41,12 @@ fn port() -> u16 {
     NEXT_PORT.fetch_add(1, Ordering::Relaxed)
 }
 
-async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(PATIENCE, future).await.unwrap_or_else(|_| panic!("{what} did not happen"))
+async fn with_timeout<T>(what: &str, future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(TIMEOUT, future).await.unwrap_or_else(|_| panic!("{what} did not happen"))
 }
 
 async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    soon(what, async {
+    with_timeout(what, async {
         while !holds() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -85,9 +85,11 @@ impl Authority {
         let params = CertificateParams::new(vec!["member.home".into(), format!("node-{node}.home")]).unwrap();
         let chain = vec![params.signed_by(&key, &self.issuer).unwrap().der().clone()];
         let key = PrivatePkcs8KeyDer::from(key.serialize_der());
+
         let mut roots = RootCertStore::empty();
         roots.add(trusted.certificate.clone()).unwrap();
         let roots = Arc::new(roots);
+
         let verifier =
             WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build().unwrap();
         let server = ServerConfig::builder_with_provider(provider.clone())
@@ -96,12 +98,14 @@ impl Authority {
             .with_client_cert_verifier(verifier)
             .with_single_cert(chain.clone(), key.clone_key().into())
             .unwrap();
+
         let client = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_root_certificates(roots)
             .with_client_auth_cert(chain, key.into())
             .unwrap();
+
         let refused = trusted.refused.subscribe();
         PeerTls {
             node,
@@ -124,7 +128,7 @@ struct Radiator {
     page: LeasePage,
     link: PeerTls,
     tunnel: SocketAddr,
-    /// In place of the real one.
+    /// A write-back that replaces the real one.
     write_back: Option<WriteBack>,
     ending: CancellationToken,
     task: Option<tokio::task::JoinHandle<()>>,
@@ -168,7 +172,7 @@ impl Radiator {
 
     async fn connect(&self, port: u16) -> TcpStream {
         self.listens(port).await;
-        soon("a connection", TcpStream::connect((self.ip(), port))).await.unwrap()
+        with_timeout("a connection", TcpStream::connect((self.ip(), port))).await.unwrap()
     }
 }
 
@@ -211,6 +215,7 @@ impl Home {
                 radiator
             })
             .collect();
+
         let mail = Route {
             name: "mail".parse().unwrap(),
             epoch: 4,
@@ -252,6 +257,7 @@ async fn echo(name: &'static str) -> (SocketAddr, Arc<AtomicUsize>) {
     let at = listener.local_addr().unwrap();
     let count = Arc::new(AtomicUsize::new(0));
     let counted = count.clone();
+
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             counted.fetch_add(1, Ordering::SeqCst);
@@ -277,22 +283,22 @@ fn greet_all(listener: TcpListener, greeting: &'static str) {
     });
 }
 
-async fn reads(stream: &mut TcpStream, wanted: &str) {
+async fn assert_reads(stream: &mut TcpStream, wanted: &str) {
     let mut bytes = vec![0; wanted.len()];
-    soon(wanted, stream.read_exact(&mut bytes)).await.unwrap();
+    with_timeout(wanted, stream.read_exact(&mut bytes)).await.unwrap();
     assert_eq!(String::from_utf8_lossy(&bytes), wanted);
 }
 
 /// Neither a byte nor the end arrives for a while.
-async fn stays_silent(stream: &mut TcpStream) {
+async fn assert_silent(stream: &mut TcpStream) {
     let read = tokio::time::timeout(Duration::from_millis(200), stream.read_u8()).await;
     assert!(read.is_err(), "{read:?}");
 }
 
-/// Reads until the connection ends, in any way.
-async fn rest(stream: &mut TcpStream) -> (Vec<u8>, bool) {
+/// Reads until the connection ends, in any way. Returns the bytes, and whether the end was clean.
+async fn read_remaining(stream: &mut TcpStream) -> (Vec<u8>, bool) {
     let mut bytes = Vec::new();
-    let clean = soon("the end", stream.read_to_end(&mut bytes)).await.is_ok();
+    let clean = with_timeout("the end", stream.read_to_end(&mut bytes)).await.is_ok();
     (bytes, clean)
 }
 
@@ -303,28 +309,31 @@ async fn an_open_tunnel_ends_when_its_member_is_refused() {
     let mut of_a_member = home.connect(2).await;
     let mut of_the_thief = home.connect(3).await;
     for client in [&mut of_a_member, &mut of_the_thief] {
-        reads(client, "hello").await;
+        assert_reads(client, "hello").await;
         client.write_all(b"who am I").await.unwrap();
-        reads(client, "who am I").await;
+        assert_reads(client, "who am I").await;
     }
+
     home.authority.refused.send_replace(vec![3]);
-    let (said, _) = rest(&mut of_the_thief).await;
-    assert_eq!(said, b"", "the other end says nothing more, not even goodbye");
+    let (received, _) = read_remaining(&mut of_the_thief).await;
+    assert_eq!(received, b"", "the other end says nothing more, not even goodbye");
     of_a_member.write_all(b"still here").await.unwrap();
-    reads(&mut of_a_member, "still here").await;
+    assert_reads(&mut of_a_member, "still here").await;
 }
 
 #[tokio::test]
 async fn the_container_gets_the_clients_address() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let home = Home::new(listener.local_addr().unwrap(), true);
+
     // None is closed while the next one is checked, because a closed connection would be tried again.
     let mut open = Vec::new();
     for node in [1, 3] {
         let client = home.connect(node).await;
-        let (mut stream, _) = soon("the container's connection", listener.accept()).await.unwrap();
+        let (mut stream, _) = with_timeout("the container's connection", listener.accept()).await.unwrap();
         let mut header = [0; 28];
-        soon("the header", stream.read_exact(&mut header)).await.unwrap();
+        with_timeout("the header", stream.read_exact(&mut header)).await.unwrap();
+
         let own = client.local_addr().unwrap();
         let IpAddr::V4(ip) = own.ip() else { panic!("{own}") };
         assert_eq!(header[..16], *b"\r\n\r\n\0\r\nQUIT\n\x21\x11\x00\x0c");
@@ -346,30 +355,34 @@ async fn of_many_parked_connections_only_one_retries_until_it_succeeds() {
     for _ in 0..PARKED {
         clients.push(home.connect(1).await);
     }
-    // A service that accepts connections and closes them at once, like one that is not ready yet.
+
+    // The service accepts connections and closes them at once, like one that is not ready yet.
     for _ in 0..PARKED {
-        drop(soon("a first try", listener.accept()).await.unwrap());
+        drop(with_timeout("a first try", listener.accept()).await.unwrap());
     }
+
     // After a stall of this machine it seems to have held a connection, and then all rightly try once more.
     let mut tries = Vec::new();
     let is_by_one = |tried: &usize| (1..PARKED / 2).contains(tried);
     while tries.len() < 10 && !tries.last().is_some_and(is_by_one) {
         let mut tried = 0;
-        let until = Instant::now() + Duration::from_millis(300);
-        while let Ok(Ok((stream, _))) = tokio::time::timeout_at(until.into(), listener.accept()).await {
+        let deadline = Instant::now() + Duration::from_millis(300);
+        while let Ok(Ok((stream, _))) = tokio::time::timeout_at(deadline.into(), listener.accept()).await {
             drop(stream);
             tried += 1;
         }
         tries.push(tried);
     }
+
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             stream.write_all(b"ready").await.unwrap();
             tokio::spawn(async move { stream.read_to_end(&mut Vec::new()).await });
         }
     });
+
     for client in &mut clients {
-        reads(client, "ready").await;
+        assert_reads(client, "ready").await;
     }
     assert!(tries.last().is_some_and(is_by_one), "{PARKED} parked connections tried {tries:?} times");
 }
@@ -379,13 +392,16 @@ async fn connections_are_parked_during_a_move_and_then_passed_on() {
     let (old, old_count) = echo("old").await;
     let (new, _) = echo("new").await;
     let mut home = Home::new(old, false);
+
     home.radiators[0].lease(4, 0);
     home.table.services[0].active = None;
     home.publish_routes();
+
     let mut parked = Vec::new();
     for node in [1, 2, 3] {
         parked.push(home.connect(node).await);
     }
+
     // Member 2 becomes active: first its table changes, then its lease, then the other tables.
     home.table.services[0] = Route {
         epoch: 5,
@@ -397,8 +413,9 @@ async fn connections_are_parked_during_a_move_and_then_passed_on() {
     home.table.save(home.radiators[1].dir.path()).unwrap();
     home.radiators[1].lease(5, u64::MAX);
     home.publish_routes();
+
     for client in &mut parked {
-        reads(client, "new").await;
+        assert_reads(client, "new").await;
     }
     assert_eq!(old_count.load(Ordering::SeqCst), 0, "nothing reached the old active without its lease");
 }
@@ -415,9 +432,10 @@ async fn a_service_that_closes_before_its_greeting_is_retried() {
             }
         }
     });
+
     let mut clients = (home.connect(1).await, home.connect(2).await);
-    reads(&mut clients.0, "220 ready").await;
-    reads(&mut clients.1, "220 ready").await;
+    assert_reads(&mut clients.0, "220 ready").await;
+    assert_reads(&mut clients.1, "220 ready").await;
 }
 
 #[tokio::test]
@@ -426,11 +444,12 @@ async fn a_parked_connection_is_closed_after_a_limit() {
     home.table.park_max_ms = 300;
     home.table.services[0].active = None;
     home.publish_routes();
+
     home.radiators[1].listens(home.published).await;
     until("the new table", || std::fs::metadata(home.radiators[1].dir.path().join(ROUTES_FILE)).is_ok())
         .await;
     let mut client = home.connect(2).await;
-    assert_eq!(rest(&mut client).await.0, b"", "closed with nothing said");
+    assert_eq!(read_remaining(&mut client).await.0, b"", "closed with nothing said");
 }
 
 #[tokio::test]
@@ -438,54 +457,68 @@ async fn a_connection_waits_longer_for_a_service_that_restarts() {
     let (backend, _) = echo("hello").await;
     let mut home = Home::new(backend, false);
     let running = home.table.services[0].clone();
+
     home.table.park_max_ms = 100;
     home.table.services[0] = Route { backend: None, park_max_ms: Some(60_000), ..running.clone() };
     home.publish_routes();
+
     home.radiators[0].listens(home.published).await;
     let mut client = home.connect(1).await;
     tokio::time::sleep(Duration::from_secs(1)).await;
+
     home.table.services[0] = running;
     home.publish_routes();
-    reads(&mut client, "hello").await;
+    assert_reads(&mut client, "hello").await;
 }
 
 #[tokio::test]
 async fn sessions_end_with_the_lease_and_new_ones_work_in_the_next_epoch() {
     let (backend, _) = echo("hello").await;
     let mut home = Home::new(backend, false);
+
     let mut clients = Vec::new();
     for node in [1, 2] {
         let mut client = home.connect(node).await;
-        reads(&mut client, "hello").await;
+        assert_reads(&mut client, "hello").await;
         clients.push(client);
     }
+
     home.radiators[0].lease(4, 0);
     for client in &mut clients {
-        assert_eq!(rest(client).await.0, b"", "nothing after the lease's end, not even a goodbye");
+        assert_eq!(read_remaining(client).await.0, b"", "nothing after the lease's end, not even a goodbye");
     }
+
     let mut parked = home.connect(1).await;
     home.table.services[0].epoch = 5;
     home.publish_routes();
     home.radiators[0].lease(5, u64::MAX);
-    reads(&mut parked, "hello").await;
+    assert_reads(&mut parked, "hello").await;
 }
 
 #[tokio::test]
 async fn a_lease_of_another_epoch_allows_no_session() {
     let (backend, count) = echo("hello").await;
     let mut home = Home::new(backend, false);
+
     home.radiators[0].lease(3, u64::MAX);
     let mut here = home.connect(1).await;
     let mut through = home.connect(2).await;
     let nothing = tokio::time::timeout(Duration::from_millis(300), here.read_u8()).await;
     assert!(nothing.is_err() && count.load(Ordering::SeqCst) == 0, "{nothing:?}");
+
     // Member 2 knows a newer epoch than member 1, whose lease is for the older one.
     home.radiators[0].lease(4, u64::MAX);
-    reads(&mut here, "hello").await;
-    reads(&mut through, "hello").await;
+    assert_reads(&mut here, "hello").await;
+    assert_reads(&mut through, "hello").await;
+
     home.table.services[0].epoch = 5;
     home.table.save(home.radiators[1].dir.path()).unwrap();
-    assert_eq!(rest(&mut through).await.0, b"", "a newer epoch cuts what passed through under the older");
+    assert_eq!(
+        read_remaining(&mut through).await.0,
+        b"",
+        "a newer epoch cuts what passed through under the older"
+    );
+
     let served = count.load(Ordering::SeqCst);
     let mut newer = home.connect(2).await;
     let nothing = tokio::time::timeout(Duration::from_millis(300), newer.read_u8()).await;
@@ -496,12 +529,14 @@ async fn a_lease_of_another_epoch_allows_no_session() {
 async fn an_outdated_table_still_leads_to_the_active() {
     let (backend, _) = echo("hello").await;
     let mut home = Home::new(backend, false);
+
     home.table.services[0].active = Some(2);
     home.table.services[0].epoch = 3;
     home.table.save(home.radiators[2].dir.path()).unwrap();
+
     // Member 3's daemon is dead: its table names member 2, who refuses; member 1 is active.
     let mut client = home.connect(3).await;
-    reads(&mut client, "hello").await;
+    assert_reads(&mut client, "hello").await;
 }
 
 #[tokio::test]
@@ -511,29 +546,34 @@ async fn the_table_opens_and_closes_ports_and_an_invalid_one_changes_nothing() {
     let first = home.published;
     let second = port();
     home.radiators[0].listens(first).await;
+
     home.table.services[0].ports[0].published = second;
     home.publish_routes();
     home.published = second;
-    reads(&mut home.connect(1).await, "hello").await;
+    assert_reads(&mut home.connect(1).await, "hello").await;
+
     let old = TcpStream::connect((home.radiators[0].ip(), first)).await;
     assert_eq!(old.unwrap_err().kind(), std::io::ErrorKind::ConnectionRefused);
+
     std::fs::write(home.radiators[0].dir.path().join(ROUTES_FILE), "{").unwrap();
     until("the fault being said", || home.radiators[0].status().table_fault.is_some()).await;
-    reads(&mut home.connect(1).await, "hello").await;
+    assert_reads(&mut home.connect(1).await, "hello").await;
 }
 
 #[tokio::test]
 async fn an_occupied_port_is_reported_and_opened_once_it_is_free() {
     let (backend, _) = echo("hello").await;
     let mut home = Home::new(backend, false);
+
     home.published = port();
     let at = SocketAddr::new(home.radiators[0].ip(), home.published);
     let squatter = std::net::TcpListener::bind(at).unwrap();
     home.table.services[0].ports[0].published = home.published;
     home.publish_routes();
     until("the collision being said", || home.radiators[0].status().failed.contains_key(&at)).await;
+
     drop(squatter);
-    reads(&mut home.connect(1).await, "hello").await;
+    assert_reads(&mut home.connect(1).await, "hello").await;
     assert!(home.radiators[0].status().failed.is_empty());
 }
 
@@ -542,11 +582,13 @@ async fn a_restarted_ingress_opens_its_ports_again() {
     let (backend, _) = echo("hello").await;
     let mut home = Home::new(backend, false);
     let mut client = home.connect(1).await;
-    reads(&mut client, "hello").await;
+    assert_reads(&mut client, "hello").await;
+
     home.radiators[0].task.take().unwrap().abort();
-    assert_eq!(rest(&mut client).await.0, b"", "its sessions end with it");
+    assert_eq!(read_remaining(&mut client).await.0, b"", "its sessions end with it");
+
     home.radiators[0].begin();
-    reads(&mut home.connect(1).await, "hello").await;
+    assert_reads(&mut home.connect(1).await, "hello").await;
 }
 
 #[tokio::test]
@@ -554,15 +596,16 @@ async fn strangers_and_invalid_input_at_the_tunnel_are_refused() {
     let (backend, count) = echo("hello").await;
     let mut home = Home::new(backend, false);
     let tunnel = home.radiators[0].tunnel;
-    reads(&mut home.connect(1).await, "hello").await;
+    assert_reads(&mut home.connect(1).await, "hello").await;
     let served = count.load(Ordering::SeqCst);
 
     for garbage in [&b"GET / HTTP/1.1\r\n\r\n"[..], &[0xff; 100_000]] {
         let mut stream = TcpStream::connect(tunnel).await.unwrap();
         // The other side may close the connection during a write.
         let _ = stream.write_all(garbage).await;
-        rest(&mut stream).await;
+        read_remaining(&mut stream).await;
     }
+
     let stranger = Authority::new().link(2, &home.authority);
     let refused = async {
         let stream = TcpStream::connect(tunnel).await.unwrap();
@@ -571,7 +614,7 @@ async fn strangers_and_invalid_input_at_the_tunnel_are_refused() {
         // With TLS 1.3, a client learns with its first read that its certificate was refused.
         tls.read_u8().await
     };
-    assert!(soon("the refusal", refused).await.is_err());
+    assert!(with_timeout("the refusal", refused).await.is_err());
 
     // First a certificate of the home's authority whose owner is not a member; then a member that sends garbage.
     for (node, frame) in [(9, &b"TMI1\x00\x00"[..]), (2, b"TMI1\xff\xff"), (2, b"nonsense")] {
@@ -581,7 +624,7 @@ async fn strangers_and_invalid_input_at_the_tunnel_are_refused() {
             TlsConnector::from(link.client.clone()).connect(link.server_name.clone(), stream).await.unwrap();
         let _ = tls.write_all(frame).await;
         let mut bytes = Vec::new();
-        let _ = soon("being turned away", tls.read_to_end(&mut bytes)).await;
+        let _ = with_timeout("being turned away", tls.read_to_end(&mut bytes)).await;
         assert_eq!(bytes, b"", "not even an answer for {node}");
     }
     assert_eq!(count.load(Ordering::SeqCst), served);
@@ -590,10 +633,12 @@ async fn strangers_and_invalid_input_at_the_tunnel_are_refused() {
     home.table.members.insert(3, home.radiators[1].tunnel);
     home.table.services[0].active = Some(3);
     home.republish();
+
     let mut parked = home.connect(1).await;
     let nothing = tokio::time::timeout(Duration::from_millis(300), parked.read_u8()).await;
     assert!(nothing.is_err(), "{nothing:?}");
+
     home.table.services[0].active = Some(1);
     home.table.save(home.radiators[0].dir.path()).unwrap();
-    reads(&mut parked, "hello").await;
+    assert_reads(&mut parked, "hello").await;
 }

@@ -4,16 +4,17 @@ use super::*;
 use thermidor_host::clock::boottime_ns;
 use thermidor_network::{Firewall, FirewallRules};
 
-/// Sessions at the active radiator and through a tunnel, whose lease has then been paused.
+/// Opens sessions at the active radiator and through a tunnel, and then pauses their lease.
 async fn paused_sessions() -> (Home, Vec<(TcpStream, TcpStream)>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let home = Home::new(listener.local_addr().unwrap(), false);
+
     let mut sessions = Vec::new();
     for node in [1, 2] {
         let mut client = home.connect(node).await;
-        let (mut service, _) = soon("the client", listener.accept()).await.unwrap();
+        let (mut service, _) = with_timeout("the client", listener.accept()).await.unwrap();
         service.write_all(b"hello").await.unwrap();
-        reads(&mut client, "hello").await;
+        assert_reads(&mut client, "hello").await;
         sessions.push((client, service));
     }
 
@@ -22,7 +23,7 @@ async fn paused_sessions() -> (Home, Vec<(TcpStream, TcpStream)>) {
         client.write_all(b"question").await.unwrap();
         service.write_all(b"answer").await.unwrap();
         service.shutdown().await.unwrap();
-        tokio::join!(stays_silent(client), stays_silent(service));
+        tokio::join!(assert_silent(client), assert_silent(service));
     }
     (home, sessions)
 }
@@ -32,8 +33,8 @@ async fn sessions_pass_nothing_during_a_pause_and_go_on_after_it() {
     let (home, sessions) = paused_sessions().await;
     home.radiators[0].lease(4, u64::MAX);
     for (mut client, mut service) in sessions {
-        reads(&mut service, "question").await;
-        assert_eq!(rest(&mut client).await, (b"answer".to_vec(), true));
+        assert_reads(&mut service, "question").await;
+        assert_eq!(read_remaining(&mut client).await, (b"answer".to_vec(), true));
     }
 }
 
@@ -41,15 +42,17 @@ async fn sessions_pass_nothing_during_a_pause_and_go_on_after_it() {
 async fn paused_sessions_are_cut_when_the_page_or_the_table_ends_their_epoch() {
     for is_by_page in [true, false] {
         let (mut home, sessions) = paused_sessions().await;
+
         if is_by_page {
             home.radiators[0].lease(4, 0);
         } else {
             home.table.services[0].epoch = 5;
             home.publish_routes();
         }
+
         for (mut client, mut service) in sessions {
-            assert_eq!(rest(&mut client).await.0, b"");
-            assert_eq!(rest(&mut service).await.0, b"");
+            assert_eq!(read_remaining(&mut client).await.0, b"");
+            assert_eq!(read_remaining(&mut service).await.0, b"");
         }
     }
 }
@@ -61,6 +64,7 @@ async fn new_clients_stay_parked_for_as_long_as_a_pause_lasts() {
     home.radiators[0].lease(4, boottime_ns());
     home.table.park_max_ms = 2_000;
     home.republish();
+
     let mut clients = Vec::new();
     for node in [1, 1, 2, 2] {
         clients.push(home.connect(node).await);
@@ -70,7 +74,7 @@ async fn new_clients_stay_parked_for_as_long_as_a_pause_lasts() {
     assert_eq!(count.load(Ordering::SeqCst), 0);
     home.radiators[0].lease(4, u64::MAX);
     for client in &mut clients {
-        reads(client, "hello").await;
+        assert_reads(client, "hello").await;
     }
 }
 
@@ -81,12 +85,12 @@ async fn a_flow_drops_its_datagrams_during_a_pause_and_is_the_same_afterwards() 
     let client = udp::client().await;
     for radiator in &home.radiators[..2] {
         let server = SocketAddr::new(radiator.ip(), published);
-        let before = udp::ask(&client, server, "before").await;
+        let before = udp::query(&client, server, "before").await;
 
         home.radiators[0].lease(4, boottime_ns());
-        assert_eq!(udp::ask_once(&client, server, "meanwhile").await, None);
+        assert_eq!(udp::query_once(&client, server, "meanwhile").await, None);
         home.radiators[0].lease(4, u64::MAX);
-        assert_eq!(udp::ask(&client, server, "after").await, before);
+        assert_eq!(udp::query(&client, server, "after").await, before);
     }
 }
 
@@ -104,17 +108,18 @@ async fn drain(client: &mut TcpStream) -> usize {
 
 #[tokio::test]
 async fn the_backlog_of_a_slow_client_stays_in_the_kernel_during_a_pause() {
-    floating::leave_the_network();
+    floating::enter_new_network_namespace();
     let run_dir = tempfile::tempdir().unwrap();
     let mut firewall = Firewall::new(run_dir.path());
     firewall.update(&FirewallRules::default()).await;
     assert_eq!(firewall.failure(), None);
+
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let home = Home::new(listener.local_addr().unwrap(), false);
 
     for is_lost in [false, true] {
         let mut client = home.connect(1).await;
-        let (mut service, _) = soon("the client", listener.accept()).await.unwrap();
+        let (mut service, _) = with_timeout("the client", listener.accept()).await.unwrap();
         let mut sent = 0;
         while let Ok(written) = tokio::time::timeout(Duration::from_secs(1), service.write(&[7; 4096])).await
         {
@@ -129,10 +134,10 @@ async fn the_backlog_of_a_slow_client_stays_in_the_kernel_during_a_pause() {
 
         if is_lost {
             home.radiators[0].lease(4, 0);
-            assert_eq!(rest(&mut client).await, (vec![], false));
+            assert_eq!(read_remaining(&mut client).await, (vec![], false));
         } else {
             home.radiators[0].lease(4, u64::MAX);
-            soon("the backlog", client.read_exact(&mut vec![0; sent - arrived])).await.unwrap();
+            with_timeout("the backlog", client.read_exact(&mut vec![0; sent - arrived])).await.unwrap();
         }
     }
 }

@@ -1,13 +1,13 @@
 //! Filler's quota on a service's container.
 
-use super::set;
-use crate::engine::{PATIENCE, name, script};
+use super::set_up;
+use crate::engine::{TIMEOUT, name, script};
 use std::time::{Duration, Instant};
 use thermidor_host::cpu_cgroup::CpuGroup;
 use thermidor_model::telemetry::Readiness;
 use thermidor_services::docker::{ContainerSpec, cgroup_of};
 
-/// The first word of the quota, µs.
+/// Returns the group's CPU quota in microseconds, which is the first field of its file.
 fn quota(group: &CpuGroup) -> Option<String> {
     let read = |file: &&str| std::fs::read_to_string(group.folder().join(file)).ok();
     let text = ["cpu.max", "cpu.cfs_quota_us"].iter().find_map(read)?;
@@ -16,11 +16,11 @@ fn quota(group: &CpuGroup) -> Option<String> {
 
 #[tokio::test]
 async fn a_quota_slows_a_container_without_changing_it_and_is_lifted_for_its_stop() {
-    let stage = set().await;
+    let fixture = set_up().await;
     let batch = name("batch");
     let plan = ContainerSpec { cpus_max: Some(0.5), ..script("batch", "trap : TERM; while :; do :; done") };
-    assert_eq!(stage.engine.prepare(&plan).await, Readiness::Ready);
-    let cgroup = cgroup_of(stage.engine.start(&batch, 1).await.unwrap().pid.unwrap()).unwrap();
+    assert_eq!(fixture.engine.prepare(&plan).await, Readiness::Ready);
+    let cgroup = cgroup_of(fixture.engine.start(&batch, 1).await.unwrap().pid.unwrap()).unwrap();
     let group = CpuGroup::of_container(cgroup.folder());
 
     group.throttle(0.1).unwrap();
@@ -28,17 +28,18 @@ async fn a_quota_slows_a_container_without_changing_it_and_is_lifted_for_its_sto
     let before_ns = cgroup.cpu_ns().unwrap();
     tokio::time::sleep(Duration::from_secs(1)).await;
     let cores = Duration::from_nanos(cgroup.cpu_ns().unwrap() - before_ns).div_duration_f64(began.elapsed());
-    assert!(cores < 0.2, "{cores}");
-    let found = stage.engine.find(&batch).await.unwrap().unwrap();
-    assert!(stage.engine.is_current(&found, &plan).await);
 
-    // It outlasts the signal, so the stop goes on until it is killed.
-    let (stopped, ()) = tokio::join!(stage.engine.stop(&batch, PATIENCE), async {
+    assert!(cores < 0.2, "{cores}");
+    let found = fixture.engine.find(&batch).await.unwrap().unwrap();
+    assert!(fixture.engine.is_current(&found, &plan).await);
+
+    // The script ignores SIGTERM, so the stop goes on until the container is killed.
+    let (stopped, ()) = tokio::join!(fixture.engine.stop(&batch, TIMEOUT), async {
         while quota(&group).as_deref() != Some("50000") {
-            assert!(began.elapsed() < PATIENCE, "its quota is {:?}", quota(&group));
+            assert!(began.elapsed() < TIMEOUT, "its quota is {:?}", quota(&group));
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        stage.engine.kill(&batch).await.unwrap();
+        fixture.engine.kill(&batch).await.unwrap();
     });
     stopped.unwrap();
 }

@@ -1,7 +1,7 @@
 //! The networks of services: one each, created again if somebody removes it, and gone with the service.
 
 use super::FOREVER;
-use super::set;
+use super::set_up;
 use crate::engine::{name, script};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -14,10 +14,11 @@ fn plan(service: &str) -> ContainerSpec {
 
 #[tokio::test]
 async fn each_service_has_a_network_for_as_long_as_it_needs_one() {
-    let stage = set().await;
-    let engine = &stage.engine;
+    let fixture = set_up().await;
+    let engine = &fixture.engine;
     let notes = name("notes");
     let wiki = name("wiki");
+
     let mut subnets = BTreeSet::new();
     for service in [&notes, &wiki] {
         assert_eq!(engine.prepare(&plan(service.as_str())).await, Readiness::Ready);
@@ -28,9 +29,10 @@ async fn each_service_has_a_network_for_as_long_as_it_needs_one() {
     }
     assert_eq!(subnets.len(), 2);
 
-    let socket = stage.config.socket.to_string_lossy();
+    let socket = fixture.config.socket.to_string_lossy();
     let docker = bollard::Docker::connect_with_unix(&socket, 60, bollard::API_DEFAULT_VERSION).unwrap();
     let docker = docker.negotiate_version().await.unwrap();
+
     engine.remove(&wiki).await.unwrap();
     engine.remove_networks_except(&BTreeSet::new()).await.unwrap();
     let gone = docker.remove_network(&engine.container(&wiki)).await.unwrap_err();
@@ -40,12 +42,13 @@ async fn each_service_has_a_network_for_as_long_as_it_needs_one() {
     );
 
     engine.kill(&notes).await.unwrap();
-    stage.until(&notes, "killed", |found| !found.running).await;
+    fixture.until(&notes, "killed", |found| !found.running).await;
     // Docker removes the network of a container that does not run; Podman refuses.
     if docker.remove_network(&engine.container(&notes)).await.is_ok() {
         engine.start(&notes, 2).await.unwrap_err();
         assert_eq!(engine.prepare(&plan("notes")).await, Readiness::Ready);
     }
+
     assert!(engine.start(&notes, 2).await.unwrap().address.is_some());
     engine.remove(&notes).await.unwrap();
     engine.remove_networks_except(&BTreeSet::new()).await.unwrap();

@@ -14,8 +14,8 @@ use thermidor_services::docker::{
     CAPABILITIES, ContainerSpec, ContainerStatus, Engine, EngineConfig, ImageSource, PIDS_MAX, Reach,
 };
 
-/// Time limit for everything, also on a loaded machine.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+/// The timeout of every wait, long enough for a loaded machine.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// The base image, built with `debootstrap` where no registry can be reached.
 pub const BASE: &str = "debian:trixie-slim";
 
@@ -29,14 +29,14 @@ pub struct TestEngine {
     pub images: Vec<String>,
 }
 
-/// Outside of a machine of the lab the tests would change this computer's own network.
+/// Returns the socket of the lab's Docker. Outside the lab the tests would change this computer's own network.
 fn docker_socket() -> PathBuf {
     std::env::var_os("THERMIDOR_TEST_DOCKER").expect("run this test by `make test TIER=engine`").into()
 }
 
 impl TestEngine {
     /// Creates the environment on the Docker of a machine of the lab.
-    pub async fn set() -> Self {
+    pub async fn set_up() -> Self {
         Self::on(docker_socket(), None).await
     }
 
@@ -45,15 +45,17 @@ impl TestEngine {
         let dir = tempfile::tempdir().unwrap();
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
         let home = format!("test-{}-{number}", std::process::id());
-        let usual = EngineConfig::new(home, dir.path());
+
+        let defaults = EngineConfig::new(home, dir.path());
         let config = EngineConfig {
             socket,
-            cgroup_parent: cgroup_parent.or(usual.cgroup_parent.clone()),
+            cgroup_parent: cgroup_parent.or(defaults.cgroup_parent.clone()),
             build_network: Some("host".into()),
-            // The daemon asks again after a time-out, which a test does not.
-            limits: thermidor_services::docker::Limits { query: PATIENCE, action: PATIENCE, ..usual.limits },
-            ..usual
+            // The daemon repeats a request after a timeout, which a test does not.
+            limits: thermidor_services::docker::Limits { query: TIMEOUT, action: TIMEOUT, ..defaults.limits },
+            ..defaults
         };
+
         let engine = Engine::connect(config.clone()).await.unwrap();
         Self { engine, config, dir, images: vec![] }
     }
@@ -78,7 +80,7 @@ impl TestEngine {
             if let Some(found) = found.filter(&wanted) {
                 return found;
             }
-            assert!(begun.elapsed() < PATIENCE, "{service} is never {what}");
+            assert!(begun.elapsed() < TIMEOUT, "{service} is never {what}");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
@@ -89,8 +91,9 @@ impl Drop for TestEngine {
         let engine = self.engine.clone();
         let socket = self.config.socket.clone();
         let images = std::mem::take(&mut self.images);
-        // A separate runtime, because a panicked test unwinds within its own.
-        let swept = std::thread::spawn(move || {
+
+        // The cleanup needs a separate runtime, because a panicked test unwinds within its own.
+        let cleanup = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
             runtime.block_on(async {
                 engine.remove_test_restores().await.unwrap();
@@ -98,6 +101,7 @@ impl Drop for TestEngine {
                 for found in engine.list().await.unwrap() {
                     engine.remove(&found.service).await.unwrap();
                 }
+
                 let path = socket.to_string_lossy().into_owned();
                 let docker =
                     bollard::Docker::connect_with_unix(&path, 60, bollard::API_DEFAULT_VERSION).unwrap();
@@ -110,7 +114,8 @@ impl Drop for TestEngine {
             });
         })
         .join();
-        if swept.is_err() && !std::thread::panicking() {
+
+        if cleanup.is_err() && !std::thread::panicking() {
             panic!("the stage could not be swept");
         }
     }

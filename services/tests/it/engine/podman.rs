@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 const FOLDER: &str = "/run/podman-test";
 /// How long the service may take to start listening.
-const SERVICE_START: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the socket of this machine's Podman service, with the base image in its store.
 pub async fn socket() -> PathBuf {
@@ -18,7 +18,7 @@ pub async fn socket() -> PathBuf {
     // The tests run one at a time, and the first one starts the service.
     let socket = Path::new(FOLDER).join("podman.sock");
     if !socket.exists() {
-        begin(&docker, &socket).await;
+        start_service(&docker, &socket).await;
     }
     socket
 }
@@ -30,33 +30,38 @@ pub fn cgroup_parent() -> String {
     format!("{}/podman", own.trim_end_matches('/'))
 }
 
-async fn begin(docker: &Path, socket: &Path) {
+async fn start_service(docker: &Path, socket: &Path) {
     let dir = PathBuf::from(FOLDER);
     fs::create_dir_all(&dir).unwrap();
+
     // The network plugin records its addresses there, whichever store is used.
-    let notes = Path::new("/var/lib/cni");
-    fs::create_dir_all(notes).unwrap();
+    let cni_state = Path::new("/var/lib/cni");
+    fs::create_dir_all(cni_state).unwrap();
     let none = None::<&std::ffi::CStr>;
-    rustix::mount::mount("none", notes, "tmpfs", rustix::mount::MountFlags::empty(), none).unwrap();
+    rustix::mount::mount("none", cni_state, "tmpfs", rustix::mount::MountFlags::empty(), none).unwrap();
+
     configure(&dir);
     let log = File::create(dir.join("log")).unwrap();
     let mut service = podman(&dir);
     service.args(["system", "service", "--time=0"]).arg(format!("unix://{}", socket.display()));
     // Its monitors write files into the folder in which it was started.
     service.current_dir(&dir).stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
-    // Never reaped: it serves all later tests and ends with the machine.
+
+    // The service is never reaped: it serves all later tests and ends with the machine.
     #[expect(clippy::zombie_processes, reason = "see above")]
     let mut service = service.spawn().expect("podman is missing: run scripts/setup");
+
     let begun = Instant::now();
     while std::os::unix::net::UnixStream::connect(socket).is_err() {
         let ended = service.try_wait().unwrap();
         let log = fs::read_to_string(dir.join("log")).unwrap();
         assert!(
-            ended.is_none() && begun.elapsed() < SERVICE_START,
+            ended.is_none() && begun.elapsed() < START_TIMEOUT,
             "podman does not serve: {ended:?}\n{log}"
         );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
+
     copy_base(docker, socket).await;
 }
 
@@ -90,16 +95,18 @@ async fn copy_base(docker: &Path, podman: &Path) {
         let raw = bollard::Docker::connect_with_unix(&path, 120, bollard::API_DEFAULT_VERSION).unwrap();
         raw.negotiate_version().await.unwrap()
     };
+
     let from = client(docker).await;
     let mut image = from.export_image(BASE, None::<bollard::query_parameters::ExportImageOptions>);
     let mut archive = Vec::new();
     while let Some(part) = image.next().await {
         archive.extend_from_slice(&part.unwrap());
     }
+
     let to = client(podman).await;
     let options = bollard::query_parameters::ImportImageOptions::default();
     let mut loaded = to.import_image(options, bollard::body_full(archive.into()), None);
-    while let Some(said) = loaded.next().await {
-        said.unwrap();
+    while let Some(progress) = loaded.next().await {
+        progress.unwrap();
     }
 }

@@ -1,8 +1,8 @@
 //! Signing and the spam filter. `filter.py` is the client, with dkimpy and a Knot and a relay of its own.
 
 use super::submission::relay_files;
-use crate::engine::mail_fixture::{config_folder, household, log, paper, serve, start};
-use crate::engine::{PATIENCE, TestEngine, name};
+use crate::engine::mail_fixture::{certs, config_folder, household, log, serve, start};
+use crate::engine::{TIMEOUT, TestEngine, name};
 use std::io::Write;
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 use std::time::{Duration, Instant};
@@ -23,15 +23,15 @@ fn signing_settings() -> MailSpec {
     settings
 }
 
-/// A free port at the address under which the container reaches this machine.
+/// Returns a free port at the address under which the container reaches this machine.
 fn name_server_for(container: IpAddr) -> SocketAddr {
     let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
     socket.connect((container, 25)).unwrap();
     socket.local_addr().unwrap()
 }
 
-async fn act(
-    stage: &TestEngine,
+async fn run_client_step(
+    fixture: &TestEngine,
     ip: IpAddr,
     [names, relay]: [SocketAddr; 2],
     step: &str,
@@ -41,44 +41,48 @@ async fn act(
     let output = std::process::Command::new("/usr/bin/python3")
         .args(["-c", include_str!("filter.py")])
         .args([ip.to_string(), names.ip().to_string(), names.port().to_string(), relay.port().to_string()])
-        .arg(stage.folder("knot"))
+        .arg(fixture.folder("knot"))
         .arg(step)
         .args(records)
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{step}: {said}\n{}", log(stage).await);
+
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{step}: {stderr}\n{}", log(fixture).await);
 }
 
-async fn shell(stage: &TestEngine, line: &str) -> Result<String, String> {
+async fn shell(fixture: &TestEngine, line: &str) -> Result<String, String> {
     let command = ["sh", "-c", line].map(String::from).to_vec();
-    stage.engine.run_tool(&name("mail"), command, PATIENCE).await.map_err(|e| e.to_string())
+    fixture.engine.run_tool(&name("mail"), command, TIMEOUT).await.map_err(|e| e.to_string())
 }
 
-async fn until_prints(stage: &TestEngine, line: &str, wanted: &str) {
+async fn until_prints(fixture: &TestEngine, line: &str, wanted: &str) {
     let begun = Instant::now();
     loop {
-        let printed = shell(stage, line).await;
+        let printed = shell(fixture, line).await;
         if printed.as_deref().map(str::trim) == Ok(wanted) {
             return;
         }
-        assert!(begun.elapsed() < PATIENCE, "{line}: {printed:?}\n{}", log(stage).await);
+        assert!(begun.elapsed() < TIMEOUT, "{line}: {printed:?}\n{}", log(fixture).await);
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
 
 #[tokio::test]
 async fn own_mail_is_signed_and_other_mail_is_checked_and_what_was_learned_survives_a_kill() {
-    let stage = TestEngine::set().await;
-    let mut config = household(&paper());
+    let fixture = TestEngine::set_up().await;
+    let mut config = household(&certs());
     let mut settings = signing_settings();
     config.files = files(&settings, None);
-    let ip = serve(&stage, &config).await;
+    let ip = serve(&fixture, &config).await;
+
     let names = name_server_for(ip);
     let relay = TcpListener::bind((names.ip(), 0)).unwrap().local_addr().unwrap();
-    act(&stage, ip, [names, relay], "without-key", None).await;
+    run_client_step(&fixture, ip, [names, relay], "without-key", None).await;
 
-    let (key, public) = SigningKey::from_output(&shell(&stage, MAKE_KEYS).await.unwrap(), "202601").unwrap();
+    // Signing and the spam filter are turned on.
+    let (key, public) =
+        SigningKey::from_output(&shell(&fixture, MAKE_KEYS).await.unwrap(), "202601").unwrap();
     settings.features.spam_filter = true;
     settings.features.junk.allow =
         ["club.net", "club.github.io", "club.xn--55qx5d.cn", "strict.net"].map(String::from).into();
@@ -86,33 +90,41 @@ async fn own_mail_is_signed_and_other_mail_is_checked_and_what_was_learned_survi
     config.files = files(&settings, Some(&key));
     config.files.extend(relay_files(relay));
     config.files.insert("held-mailboxes".into(), "0 alpes\n".into());
-    write_config(&config_folder(&stage), &config).unwrap();
+    write_config(&config_folder(&fixture), &config).unwrap();
+
     let rules = format!(
         "install -d -o vmail -g vmail /srv/mail/boxes/paul && cat > /srv/mail/boxes/paul/.dovecot.sieve <<'END'\n{}END",
         include_str!("filter.sieve")
     );
-    shell(&stage, &rules).await.unwrap();
-    until_prints(&stage, "ls /run/filter/rspamd | grep -x controller", "controller").await;
-    shell(&stage, WAY_TO_HELD_MAIL).await.unwrap();
-    act(&stage, ip, [names, relay], "with-names", Some(&public)).await;
-    until_prints(&stage, "ls /srv/mail/filter/lessons", "").await;
-    until_prints(&stage, COUNT_LESSONS, "2").await;
-    assert_eq!(log(&stage).await.matches("has learned a message as ham").count(), 1);
+    shell(&fixture, &rules).await.unwrap();
+    until_prints(&fixture, "ls /run/filter/rspamd | grep -x controller", "controller").await;
+    shell(&fixture, WAY_TO_HELD_MAIL).await.unwrap();
 
-    stage.engine.kill(&name("mail")).await.unwrap();
-    let words = stage.folder("volume").join("filter/learned/log/words.1.incr.aof");
+    run_client_step(&fixture, ip, [names, relay], "with-names", Some(&public)).await;
+    until_prints(&fixture, "ls /srv/mail/filter/lessons", "").await;
+    until_prints(&fixture, COUNT_LESSONS, "2").await;
+    assert_eq!(log(&fixture).await.matches("has learned a message as ham").count(), 1);
+
+    // A kill leaves a torn record at the end of what the filter has learned.
+    fixture.engine.kill(&name("mail")).await.unwrap();
+    let learned_log = fixture.folder("volume").join("filter/learned/log/words.1.incr.aof");
     std::fs::File::options()
         .append(true)
-        .open(words)
+        .open(learned_log)
         .unwrap()
         .write_all(b"*4\r\n$7\r\nHINC\0\0\0\0\0\0")
         .unwrap();
-    let ip = start(&stage, 2).await;
-    until_prints(&stage, COUNT_LESSONS, "2").await;
-    act(&stage, ip, [names, relay], "without-names", None).await;
+
+    let ip = start(&fixture, 2).await;
+    until_prints(&fixture, COUNT_LESSONS, "2").await;
+    run_client_step(&fixture, ip, [names, relay], "without-names", None).await;
 
     config.files.clear();
-    write_config(&config_folder(&stage), &config).unwrap();
-    until_prints(&stage, "cat /proc/[0-9]*/comm 2>/dev/null | grep -c 'rspamd\\|redis\\|learn' || true", "0")
-        .await;
+    write_config(&config_folder(&fixture), &config).unwrap();
+    until_prints(
+        &fixture,
+        "cat /proc/[0-9]*/comm 2>/dev/null | grep -c 'rspamd\\|redis\\|learn' || true",
+        "0",
+    )
+    .await;
 }

@@ -1,6 +1,6 @@
 //! What a search finds. `tests/mail/search_index.py` runs in the container, and has the cases.
 
-use crate::engine::mail_fixture::{config_folder, household, log, paper, serve};
+use crate::engine::mail_fixture::{certs, config_folder, household, log, serve};
 use crate::engine::{TestEngine, name};
 use std::time::Duration;
 use thermidor_services::recipe::mail::CONFIG;
@@ -13,14 +13,15 @@ const SCRIPTS: [(&str, &str); 3] = [
 
 #[tokio::test]
 async fn a_search_finds_exactly_the_messages_that_contain_its_text() {
-    let stage = TestEngine::set().await;
-    serve(&stage, &household(&paper())).await;
+    let fixture = TestEngine::set_up().await;
+    serve(&fixture, &household(&certs())).await;
     for (file, text) in SCRIPTS {
-        std::fs::write(config_folder(&stage).join(file), text).unwrap();
+        std::fs::write(config_folder(&fixture).join(file), text).unwrap();
     }
+
     let script = format!("{CONFIG}/search_index.py");
     let command = ["python3", script.as_str(), "marie", "sesame"].map(String::from).to_vec();
-    if let Err(why) = stage.engine.run_tool(&name("mail"), command, Duration::from_secs(600)).await {
-        panic!("{why}\n{}", log(&stage).await);
+    if let Err(reason) = fixture.engine.run_tool(&name("mail"), command, Duration::from_secs(600)).await {
+        panic!("{reason}\n{}", log(&fixture).await);
     }
 }

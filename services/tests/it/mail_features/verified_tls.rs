@@ -1,8 +1,8 @@
 //! Postfix sends to the domains of `other_servers.py`, which have MTA-STS, DANE, both or neither.
 
 use super::people::{shell, until};
-use crate::engine::mail_fixture::{Sender, config_folder, household, log, paper, plan, start};
-use crate::engine::{PATIENCE, TestEngine, name, script};
+use crate::engine::mail_fixture::{Sender, certs, config_folder, household, log, plan, start};
+use crate::engine::{TIMEOUT, TestEngine, name, script};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -26,8 +26,8 @@ fn mount(host: &Path, path: &str) -> BindMount {
 }
 
 /// Starts the other servers, and then mail with their resolver and their certificate authority.
-async fn serve_beside_others(stage: &TestEngine) -> IpAddr {
-    let shared = stage.folder("shared");
+async fn serve_beside_others(fixture: &TestEngine) -> IpAddr {
+    let shared = fixture.folder("shared");
     let others = ContainerSpec {
         image: mail_image(),
         entrypoint: Some(vec!["python3".into(), "-c".into()]),
@@ -36,38 +36,41 @@ async fn serve_beside_others(stage: &TestEngine) -> IpAddr {
         stop_grace_s: 0,
         ..script("others", "")
     };
-    assert_eq!(stage.engine.prepare(&others).await, Readiness::Ready);
-    stage.engine.start(&name("others"), 1).await.unwrap();
+    assert_eq!(fixture.engine.prepare(&others).await, Readiness::Ready);
+    fixture.engine.start(&name("others"), 1).await.unwrap();
+
     let begun = Instant::now();
     while !shared.join("resolv.conf").exists() {
-        assert!(begun.elapsed() < PATIENCE, "the other servers never listen");
+        assert!(begun.elapsed() < TIMEOUT, "the other servers never listen");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 
-    write_config(&config_folder(stage), &household(&paper())).unwrap();
-    let mut mail = plan(stage);
+    write_config(&config_folder(fixture), &household(&certs())).unwrap();
+    let mut mail = plan(fixture);
     mail.mounts.extend([
         mount(&shared, "/shared"),
         mount(&shared.join("certs"), "/etc/ssl/certs"),
         mount(&shared.join("resolv.conf"), "/etc/resolv.conf"),
     ]);
-    assert_eq!(stage.engine.prepare(&mail).await, Readiness::Ready);
-    start(stage, 1).await
+    assert_eq!(fixture.engine.prepare(&mail).await, Readiness::Ready);
+    start(fixture, 1).await
 }
 
-async fn expect(stage: &TestEngine, resolver: &str, outcomes: &[(&str, &str)]) {
+async fn expect_outcomes(fixture: &TestEngine, resolver: &str, outcomes: &[(&str, &str)]) {
     let domains = outcomes.iter().map(|(domain, _)| format!("{domain}.test"));
     let command = ["bash", "-c", include_str!("send-to"), "send-to", resolver].map(String::from);
-    let said =
-        stage.engine.run_tool(&name("mail"), command.into_iter().chain(domains).collect(), PATIENCE).await;
-    let wanted = Vec::from_iter(outcomes.iter().map(|(domain, outcome)| format!("{domain}.test: {outcome}")));
-    assert_eq!(said.unwrap().trim(), wanted.join("\n"), "{resolver}\n{}", log(stage).await);
+    let output =
+        fixture.engine.run_tool(&name("mail"), command.into_iter().chain(domains).collect(), TIMEOUT).await;
+    let wanted: Vec<_> =
+        outcomes.iter().map(|(domain, outcome)| format!("{domain}.test: {outcome}")).collect();
+    assert_eq!(output.unwrap().trim(), wanted.join("\n"), "{resolver}\n{}", log(fixture).await);
 }
 
 #[tokio::test]
 async fn mail_waits_unless_the_server_is_the_one_that_mta_sts_or_dane_names() {
-    let stage = TestEngine::set().await;
-    serve_beside_others(&stage).await;
+    let fixture = TestEngine::set_up().await;
+    serve_beside_others(&fixture).await;
+
     let all = [
         ("plain", DELIVERED),
         ("sts-right", DELIVERED),
@@ -81,23 +84,23 @@ async fn mail_waits_unless_the_server_is_the_one_that_mta_sts_or_dane_names() {
         ("dane-wrong", UNVERIFIED),
         ("dane-wrong-sts-right", UNVERIFIED),
     ];
-    expect(&stage, "validates", &all).await;
+    expect_outcomes(&fixture, "validates", &all).await;
 
     let without_dane = [("dane-wrong", DELIVERED), ("sts-right", DELIVERED), ("sts-wrong", UNVERIFIED)];
     for resolver in ["does-not-validate", "rejects-edns"] {
-        expect(&stage, resolver, &without_dane).await;
+        expect_outcomes(&fixture, resolver, &without_dane).await;
     }
 
-    stage.engine.kill(&name("mail")).await.unwrap();
-    start(&stage, 2).await;
-    expect(&stage, "hides-policies", &[("sts-right", DELIVERED), ("sts-wrong", UNVERIFIED)]).await;
+    fixture.engine.kill(&name("mail")).await.unwrap();
+    start(&fixture, 2).await;
+    expect_outcomes(&fixture, "hides-policies", &[("sts-right", DELIVERED), ("sts-wrong", UNVERIFIED)]).await;
 }
 
 #[tokio::test]
 async fn a_forward_that_the_other_server_refuses_comes_back_whole() {
-    let stage = TestEngine::set().await;
-    let ip = serve_beside_others(&stage).await;
-    shell(&stage, r#"echo 'redirect "unknown@plain.test";' | doveadm sieve put -u paul -a all"#).await;
+    let fixture = TestEngine::set_up().await;
+    let ip = serve_beside_others(&fixture).await;
+    shell(&fixture, r#"echo 'redirect "unknown@plain.test";' | doveadm sieve put -u paul -a all"#).await;
 
     let mut sender = Sender::connect(SocketAddr::new(ip, 25), None).await.unwrap();
     assert!(sender.recipient("paul@example.org").await.starts_with("250"));
@@ -106,5 +109,5 @@ async fn a_forward_that_the_other_server_refuses_comes_back_whole() {
     assert!(sender.send(&text).await.unwrap().starts_with("250"));
 
     let copies = "grep -rl 'the last line' /srv/mail/boxes/paul/Maildir/new 2> /dev/null | wc -l";
-    until(&stage, "Paul has it", async || shell(&stage, copies).await.trim() == "1").await;
+    until(&fixture, "Paul has it", async || shell(&fixture, copies).await.trim() == "1").await;
 }

@@ -1,7 +1,7 @@
 //! The web server in a real engine. Programs on the host's side of the bridge stand for the ingress with its apps, and
 //! Caddy's own ACME server for a public authority.
 
-use crate::engine::{PATIENCE, TestEngine, name, script};
+use crate::engine::{TIMEOUT, TestEngine, name, script};
 use futures::StreamExt;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -50,14 +50,14 @@ impl Drop for Program {
 }
 
 struct WebServer {
-    stage: TestEngine,
+    fixture: TestEngine,
     authority: WebAuthority,
     ip: IpAddr,
     /// The roots that clients trust.
     roots: PathBuf,
 }
 
-/// A home with these sites and inner ports.
+/// Returns a home with these sites and inner ports.
 fn home(sites: &[(&str, u16)], settings: &str, acme_root: &str) -> HomeSpec {
     let listed: Vec<&str> = sites.iter().map(|(site, _)| *site).collect();
     let text = format!(
@@ -66,6 +66,7 @@ fn home(sites: &[(&str, u16)], settings: &str, acme_root: &str) -> HomeSpec {
          notes: {{ image: notes, ports: [ \"8080:80\" ], web: [ {} ] }}\n",
         listed.join(", ")
     );
+
     let (mut home, _) = parse(&text, "home.yaml", &BTreeMap::new(), &|_| Ok(acme_root.to_owned())).unwrap();
     for (site, (_, port)) in home.services.get_mut("notes").unwrap().web.iter_mut().zip(sites) {
         site.inner_port = *port;
@@ -78,7 +79,7 @@ fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
     loop {
         match attempt() {
             Ok(value) => return value,
-            Err(why) => assert!(begun.elapsed() < PATIENCE, "{why}"),
+            Err(reason) => assert!(begun.elapsed() < TIMEOUT, "{reason}"),
         }
         std::thread::sleep(Duration::from_millis(100));
     }
@@ -90,35 +91,38 @@ impl WebServer {
     }
 
     async fn start_with(change: impl FnOnce(&mut ContainerSpec)) -> Self {
-        let stage = TestEngine::set().await;
+        let fixture = TestEngine::set_up().await;
         let authority = WebAuthority::create("maison", &BTreeSet::from(["nas".to_owned()])).unwrap();
         let empty = home(&[], "", "");
-        web_config::write(&stage.folder("config"), &empty, Some(&authority), &Default::default(), None, 0)
+        web_config::write(&fixture.folder("config"), &empty, Some(&authority), &Default::default(), None, 0)
             .unwrap();
+
         let spec = &empty.services["web"];
-        let place = VolumePlace { folder: stage.folder("volume"), mountpoint: None };
+        let place = VolumePlace { folder: fixture.folder("volume"), mountpoint: None };
         let inputs = ResolveInputs {
             volumes: &BTreeMap::from([(spec.volumes[0].volume.clone(), place)]),
-            config: &stage.folder("config"),
+            config: &fixture.folder("config"),
             run: std::path::Path::new("/r"),
             program: std::path::Path::new("/p"),
             secret: &|_| None,
             context: &|_| None,
         };
+
         let mut plan = resolve(&name("web"), spec, &inputs).unwrap();
         change(&mut plan);
-        assert_eq!(stage.engine.prepare(&plan).await, Readiness::Ready);
-        let ip = stage.engine.start(&name("web"), 1).await.unwrap().address.unwrap();
-        let roots = stage.dir.path().join("roots.crt");
+        assert_eq!(fixture.engine.prepare(&plan).await, Readiness::Ready);
+        let ip = fixture.engine.start(&name("web"), 1).await.unwrap().address.unwrap();
+
+        let roots = fixture.dir.path().join("roots.crt");
         fs::write(&roots, &authority.root.pem).unwrap();
-        Self { stage, authority, ip, roots }
+        Self { fixture, authority, ip, roots }
     }
 
     fn configure(&self, home: &HomeSpec) {
         let policies = BTreeMap::from([(name("mail"), "mode: testing\r\n".to_owned())]);
         let facts = web_config::WebFacts { policies, ..Default::default() };
         assert!(
-            web_config::write(&self.stage.folder("config"), home, Some(&self.authority), &facts, None, 0)
+            web_config::write(&self.fixture.folder("config"), home, Some(&self.authority), &facts, None, 0)
                 .unwrap()
         );
     }
@@ -130,7 +134,7 @@ impl WebServer {
         socket.local_addr().unwrap().ip().to_string()
     }
 
-    /// Starts an app, and gives its port.
+    /// Starts an app, and returns it with its port.
     fn app(&self, tls: &[&str]) -> (Program, u16) {
         let mut app =
             Program::python(include_str!("app.py"), &[&[self.gateway().as_str()][..], tls].concat());
@@ -146,12 +150,12 @@ impl WebServer {
     }
 
     fn get(&self, arguments: &[&str]) -> Result<String, String> {
-        let answer = self.curl(arguments).output().unwrap();
+        let response = self.curl(arguments).output().unwrap();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        if answer.status.success() { Ok(text(&answer.stdout)) } else { Err(text(&answer.stderr)) }
+        if response.status.success() { Ok(text(&response.stdout)) } else { Err(text(&response.stderr)) }
     }
 
-    /// What the app says about a request for this site.
+    /// Returns the page with which the app responds to a request for this site.
     fn page_of(&self, site: &str) -> String {
         format!("{site} {} https", self.gateway())
     }
@@ -160,9 +164,9 @@ impl WebServer {
         assert_eq!(eventually(|| self.get(&["--fail", &format!("https://{site}/")])), self.page_of(site));
     }
 
-    /// The site's page over HTTP/3.
+    /// Fetches the site's page over HTTP/3.
     fn get_by_quic(&self, site: &str) -> String {
-        let folder = self.stage.folder("downloads");
+        let folder = self.fixture.folder("downloads");
         // The client sends a name only if it has looked that up.
         fs::write(folder.join("hosts"), format!("{} {site}\n", self.ip)).unwrap();
         let run = format!(
@@ -174,27 +178,28 @@ impl WebServer {
     }
 
     async fn certificate(&self, site: &str) -> Option<SiteCertificate> {
-        certificate(SocketAddr::new(self.ip, 443), site, PATIENCE).await.unwrap()
+        certificate(SocketAddr::new(self.ip, 443), site, TIMEOUT).await.unwrap()
     }
 
-    /// Starts the stopped server. Gives the certificate of the first handshake that it answers, as a client gets it whom
-    /// the ingress has parked.
+    /// Starts the stopped server. Returns the certificate of its first handshake, which a client that the ingress has
+    /// parked would get.
     async fn start_again(&mut self, site: &str) -> Option<SiteCertificate> {
-        self.ip = self.stage.engine.start(&name("web"), 2).await.unwrap().address.unwrap();
+        self.ip = self.fixture.engine.start(&name("web"), 2).await.unwrap().address.unwrap();
         let begun = Instant::now();
         loop {
-            match certificate(SocketAddr::new(self.ip, 443), site, PATIENCE).await {
+            match certificate(SocketAddr::new(self.ip, 443), site, TIMEOUT).await {
                 Ok(shown) => return shown,
-                Err(why) => assert!(begun.elapsed() < PATIENCE, "{why}"),
+                Err(reason) => assert!(begun.elapsed() < TIMEOUT, "{reason}"),
             }
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
     }
 
-    /// Starts an ACME server that finds `site` at the web server. Gives its directory and its root.
+    /// Starts an ACME server that finds `site` at the web server. Returns its directory and its root.
     async fn start_acme(&self, site: &str) -> (String, String) {
-        let folder = self.stage.folder("acme");
+        let folder = self.fixture.folder("acme");
         fs::write(folder.join("acme.json"), include_str!("acme.json")).unwrap();
+
         // Caddy does not sign its own address: at its start it deletes empty folders, also the one that it has just made
         // for that certificate, and would try again only after a minute.
         let run = format!(
@@ -204,6 +209,7 @@ impl WebServer {
              && exec caddy run --config /srv/acme/acme.json",
             self.ip
         );
+
         let mount = BindMount {
             host: folder.clone(),
             subpath: None,
@@ -218,15 +224,17 @@ impl WebServer {
             mounts: vec![mount],
             ..script("acme", &run)
         };
-        assert_eq!(self.stage.engine.prepare(&plan).await, Readiness::Ready);
-        let ip = self.stage.engine.start(&name("acme"), 1).await.unwrap().address.unwrap();
+
+        assert_eq!(self.fixture.engine.prepare(&plan).await, Readiness::Ready);
+        let ip = self.fixture.engine.start(&name("acme"), 1).await.unwrap().address.unwrap();
+
         let directory = format!("https://{ip}:9443/acme/local/directory");
         let root = folder.join("root.crt");
         eventually(|| {
             let mut curl = Command::new("curl");
-            let asked =
+            let output =
                 curl.args(["-sSf", "--noproxy", "*", &directory, "--cacert"]).arg(&root).output().unwrap();
-            asked.status.success().then_some(()).ok_or_else(|| format!("{asked:?}"))
+            if output.status.success() { Ok(()) } else { Err(format!("{output:?}")) }
         });
         (directory, fs::read_to_string(root).unwrap())
     }
@@ -235,15 +243,17 @@ impl WebServer {
 #[tokio::test]
 async fn names_of_the_lan_pass_everything_and_change_without_a_cut() {
     let mut web = WebServer::start().await;
-    let own_certificate = web.stage.dir.path().join("app.pem");
+    let own_certificate = web.fixture.dir.path().join("app.pem");
     fs::write(&own_certificate, web.authority.to_secret()).unwrap();
     let (_plain, port) = web.app(&[]);
     let (_secure, tls_port) = web.app(&[own_certificate.to_str().unwrap()]);
+
     let mut sites =
         vec![("notes.lan", port), ("{ name: a.b.home.arpa, tls: true }", tls_port), ("down.lan", 9)];
     web.configure(&home(&sites, "", ""));
     web.wait_for("notes.lan");
     web.wait_for("a.b.home.arpa");
+
     let page = web.page_of("notes.lan");
     assert_eq!(web.get(&["-H", "X-Forwarded-For: 192.0.2.1", "https://Notes.LAN/"]).unwrap(), page);
     assert_eq!(web.get(&["https://notes.lan/flaky"]).unwrap(), page, "a GET is repeated");
@@ -252,6 +262,7 @@ async fn names_of_the_lan_pass_everything_and_change_without_a_cut() {
             web.get(&["--local-port", "600-999", "-w", "%{http_code}", "https://notes.lan/"]).unwrap();
         assert!(outsider.ends_with("403"), "{outsider}");
     }
+
     let redirect = web.get(&["-w", "%{redirect_url}", "http://notes.lan/a?b"]).unwrap();
     assert_eq!(redirect, "https://notes.lan/a?b");
     let down = eventually(|| web.get(&["-w", "%{http_code}", "https://down.lan/"]));
@@ -263,21 +274,24 @@ async fn names_of_the_lan_pass_everything_and_change_without_a_cut() {
     assert_eq!(at_address("/home.crt").unwrap(), web.authority.root.pem);
     assert!(at_address("/home.key").unwrap_err().contains("404"));
 
-    let large = web.stage.dir.path().join("large");
+    let large = web.fixture.dir.path().join("large");
     fs::File::create(&large).unwrap().set_len(300 << 20).unwrap();
     let received = web.get(&["-T", large.to_str().unwrap(), "https://notes.lan/large"]).unwrap();
     assert_eq!(received, (300 << 20).to_string());
 
+    // A stream and a WebSocket stay open while the sites change.
     let mut stream = Program::start(&mut web.curl(&["-N", "https://notes.lan/stream"]));
     assert_eq!(stream.line(), "first");
     let ip = web.ip.to_string();
     let roots = web.roots.to_str().unwrap();
     let mut socket = Program::python(include_str!("socket_client.py"), &[&ip, "notes.lan", roots]);
     assert_eq!(socket.line(), "open");
+
     sites[2] = ("nas", port);
     web.configure(&home(&sites, "", ""));
     web.wait_for("nas");
     assert!(web.get(&["--fail", "https://down.lan/"]).is_err());
+
     writeln!(socket.0.stdin.as_mut().unwrap(), "still there").unwrap();
     assert_eq!(socket.line(), "still there");
     web.get(&["https://notes.lan/release"]).unwrap();
@@ -285,7 +299,7 @@ async fn names_of_the_lan_pass_everything_and_change_without_a_cut() {
 
     // The volume lacks this certificate, as it lacks one that a failover has lost.
     drop((socket, stream));
-    web.stage.engine.stop(&name("web"), PATIENCE).await.unwrap();
+    web.fixture.engine.stop(&name("web"), TIMEOUT).await.unwrap();
     sites.push(("lost.lan", port));
     web.configure(&home(&sites, "", ""));
     assert!(web.start_again("lost.lan").await.is_some(), "it listens before it has the certificate");
@@ -298,16 +312,18 @@ async fn a_public_name_gets_a_certificate_and_keeps_it() {
     let mut web = WebServer::start().await;
     let (_app, port) = web.app(&[]);
     let (directory, root) = web.start_acme(SITE).await;
+
     fs::write(&web.roots, &root).unwrap();
     let settings = format!("email: marie@example.org, acme: \"{directory}\", acme_root: root.crt");
     web.configure(&home(&[(SITE, port)], &settings, &root));
     web.wait_for(SITE);
+
     assert_eq!(web.get_by_quic(SITE), web.page_of(SITE));
     let first = web.certificate(SITE).await.unwrap();
     assert!(first.issuer.starts_with("Public"), "{first:?}");
 
-    web.stage.engine.remove(&name("acme")).await.unwrap();
-    web.stage.engine.stop(&name("web"), PATIENCE).await.unwrap();
+    web.fixture.engine.remove(&name("acme")).await.unwrap();
+    web.fixture.engine.stop(&name("web"), TIMEOUT).await.unwrap();
     assert_eq!(web.start_again(SITE).await, Some(first));
     web.wait_for(SITE);
 }
@@ -320,6 +336,7 @@ async fn with_a_bound_account_a_missing_certificate_is_asked_for_again_after_gro
         plan.environment.insert("THERMIDOR_FIRST_RETRY_DELAY".into(), "2".into());
     };
     let web = WebServer::start_with(shortened).await;
+
     // No authority listens there.
     let home = home(&[(SITE, 9)], "acme: \"https://127.0.0.1:9/directory\"", "");
     let account = web_config::AcmeAccount {
@@ -328,19 +345,20 @@ async fn with_a_bound_account_a_missing_certificate_is_asked_for_again_after_gro
         key_pem: "key".into(),
         thefts: 0,
     };
-    let folder = web.stage.folder("config");
+
+    let folder = web.fixture.folder("config");
     web_config::write(&folder, &home, Some(&web.authority), &Default::default(), Some(&account), 0).unwrap();
 
     let begun = Instant::now();
     loop {
-        let lines = web.stage.engine.logs(&name("web"), false, None).await.unwrap();
+        let lines = web.fixture.engine.logs(&name("web"), false, None).await.unwrap();
         let log = lines.map(|line| line.unwrap().text).collect::<Vec<_>>().await.join("\n");
-        if ["after 2 s", "after 4 s", "after 8 s"].iter().all(|pause| log.contains(pause)) {
+        if ["after 2 s", "after 4 s", "after 8 s"].iter().all(|delay| log.contains(delay)) {
             // Each keeper has begun with a first attempt.
             assert!(log.matches("obtaining certificate").count() >= 3, "{log}");
             break;
         }
-        assert!(begun.elapsed() < PATIENCE, "{log}");
+        assert!(begun.elapsed() < TIMEOUT, "{log}");
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
 }
@@ -348,10 +366,12 @@ async fn with_a_bound_account_a_missing_certificate_is_asked_for_again_after_gro
 #[tokio::test]
 async fn mail_has_its_pages_and_its_form_reaches_the_daemon() {
     let web = WebServer::start().await;
+
     let text = "home: maison\nradiators: { salon: { heats: room, power: 100 } }\nvolumes: { mail: { size: 1g } }\n\
                 services: { mail: { recipe: mail, volumes: [ \"mail:/srv/mail\" ], \
                 settings: { domain: maison.lan, pages: true, calendars: true, webmail: true } } }\n";
     let (mut home, _) = parse(text, "home.yaml", &BTreeMap::new(), &no_files).unwrap();
+
     let (_calendars, port) = web.app(&[]);
     for site in &mut home.services.get_mut("mail").unwrap().web {
         site.inner_port = port;
@@ -365,6 +385,7 @@ async fn mail_has_its_pages_and_its_form_reaches_the_daemon() {
     assert!(autoconfig.contains("<serverURL>https://mail.maison.lan/dav/<"), "{autoconfig}");
     let autodiscover = get(&["-d", "<a/>", "https://autodiscover.maison.lan/Autodiscover/Autodiscover.xml"]);
     assert!(autodiscover.contains("<Server>mail.maison.lan<"), "{autodiscover}");
+
     let profile = get(&["https://mail.maison.lan/mail.mobileconfig?address=marie%40maison.lan"]);
     assert!(
         profile.starts_with("<?xml") && profile.contains("CalDAVUsername</key><string>marie@maison.lan<")
@@ -376,9 +397,10 @@ async fn mail_has_its_pages_and_its_form_reaches_the_daemon() {
     assert_eq!(get(&["https://mail.maison.lan/webmail/"]), web.page_of("mail.maison.lan"));
     assert!(web.get(&["--fail", "https://mail.maison.lan/home.key"]).unwrap_err().contains("404"));
 
-    let daemon = UnixListener::bind(web.stage.folder("config").join(FORM_SOCKET)).unwrap();
+    let daemon = UnixListener::bind(web.fixture.folder("config").join(FORM_SOCKET)).unwrap();
     let forged = ["-H", "X-Real-Ip: 192.0.2.1", "-d", "new=a", "https://mail.maison.lan/password"];
     let _browser = Program::start(&mut web.curl(&forged));
+
     daemon.set_nonblocking(true).unwrap();
     let (stream, _) = eventually(|| daemon.accept().map_err(|e| e.to_string()));
     let head: Vec<String> =

@@ -16,7 +16,7 @@ const MIB: u64 = 1 << 20;
 const SIZE: u64 = 64 * MIB;
 /// Offset of the device's first byte in an image.
 const DATA: u64 = MIB;
-/// So long that no search starts automatically during a test.
+/// A pace so slow that no scrub starts automatically during a test.
 const NEVER: Option<(u64, u64)> = Some((1 << 40, 1 << 40));
 
 /// Bytes that occur nowhere else.
@@ -24,7 +24,7 @@ fn marker(text: &str) -> [u8; 32] {
     *blake3::hash(text.as_bytes()).as_bytes()
 }
 
-/// A file of 3 MiB that begins with its marker, fsynced.
+/// Writes and fsyncs a file of 3 MiB that begins with its marker.
 fn write_marked(mount: &Path, name: &str) {
     let noise: Vec<u8> =
         (0..3 * MIB as u32).map(|n| n.wrapping_mul(2_654_435_761).rotate_left(7) as u8).collect();
@@ -36,7 +36,7 @@ fn write_marked(mount: &Path, name: &str) {
 }
 
 /// Offset of a file's first bytes in a radiator's device.
-fn place_of(home: &Home, node: NodeId, name: &str) -> u64 {
+fn offset_of(home: &Home, node: NodeId, name: &str) -> u64 {
     let device = home.device(node);
     let marker = marker(name);
     let found = device.chunks(1024).position(|block| block.starts_with(&marker));
@@ -45,7 +45,7 @@ fn place_of(home: &Home, node: NodeId, name: &str) -> u64 {
 
 /// Flips one bit behind the process's back, on the disk.
 fn flip(home: &Home, node: NodeId, at: u64) {
-    let image = File::options().read(true).write(true).open(home.radiators[&node].places.image()).unwrap();
+    let image = File::options().read(true).write(true).open(home.radiators[&node].paths.image()).unwrap();
     let mut byte = [0];
     image.read_exact_at(&mut byte, DATA + at).unwrap();
     image.write_all_at(&[byte[0] ^ 0x10], DATA + at).unwrap();
@@ -70,11 +70,11 @@ fn check(home: &Home, node: NodeId) -> ScrubRecord {
 }
 
 /// Checks that after a planned detach every replica has the same device, without errors.
-fn all_alike(home: &Home) {
+fn assert_replicas_equal(home: &Home) {
     let nodes = home.nodes();
     let first = home.device(nodes[0]);
     for node in &nodes {
-        home.is_clean(*node);
+        home.assert_clean(*node);
         assert!(home.device(*node) == first, "the image of {node} differs\n{}", home.describe());
     }
 }
@@ -86,17 +86,20 @@ fn a_bit_that_flips_on_a_standby_is_found_and_repaired() {
     home.until_in_sync(&[1, 2, 3]);
     // What the first resync has copied gets its vote.
     check(&home, 1);
+
     write_marked(&mount, "large");
-    let at = place_of(&home, 2, "large") + 5000;
+    let at = offset_of(&home, 2, "large") + 5000;
     flip(&home, 2, at);
+
     let record = check(&home, 1);
     assert_eq!((record.repaired, record.replicas_match()), (1, true), "{record:?}");
     assert_eq!((record.repairs[0].extent, record.repairs[0].wrong.clone()), (at / MIB, vec![2]));
     assert_eq!(check(&home, 1).repaired, 0);
     assert_eq!(home.record().in_sync.len(), 3, "nobody was dropped for it");
     assert!(!home.status(1).health.has_stale_cache);
+
     home.detach(1).unwrap();
-    all_alike(&home);
+    assert_replicas_equal(&home);
 }
 
 #[test]
@@ -106,16 +109,19 @@ fn a_bit_that_flips_under_the_active_is_repaired_from_another_replica() {
     home.until_in_sync(&[1, 2, 3]);
     // What the first resync has copied gets its vote.
     check(&home, 1);
+
     write_marked(&mount, "large");
-    let at = place_of(&home, 1, "large");
+    let at = offset_of(&home, 1, "large");
     flip(&home, 1, at);
+
     let record = check(&home, 1);
     assert_eq!((record.repaired, record.replicas_match()), (1, true), "{record:?}");
     assert_eq!(record.repairs[0].wrong, [1]);
-    assert_eq!(place_of(&home, 1, "large"), at, "its marker is whole again");
+    assert_eq!(offset_of(&home, 1, "large"), at, "its marker is whole again");
     assert!(home.status(1).health.has_stale_cache);
+
     home.detach(1).unwrap();
-    all_alike(&home);
+    assert_replicas_equal(&home);
 }
 
 #[test]
@@ -123,29 +129,34 @@ fn of_two_different_replicas_a_checksum_decides_and_without_one_it_is_only_repor
     let home = Home::at_pace(133, 2, SIZE, &[], NEVER);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
+
     write_marked(&mount, "unsealed");
-    let at = place_of(&home, 2, "unsealed") + 100;
+    let at = offset_of(&home, 2, "unsealed") + 100;
     flip(&home, 2, at);
+
     let record = check(&home, 1);
     let finding = &record.open[&(at / MIB)];
     assert!(finding.undecided && record.repaired == 0, "{record:?}");
-    let words = finding.describe(at / MIB, |node| format!("r{node}"));
-    println!("{words}");
-    assert!(words.contains("nobody can tell which is right, nothing was changed"), "{words}");
-    assert!(words.contains("r1 against r2") || words.contains("r2 against r1"), "{words}");
+    let description = finding.describe(at / MIB, |node| format!("r{node}"));
+    println!("{description}");
+    assert!(description.contains("nobody can tell which is right, nothing was changed"), "{description}");
+    assert!(description.contains("r1 against r2") || description.contains("r2 against r1"), "{description}");
     assert_ne!(home.device(1), home.device(2), "nothing was changed");
+
     // Flipped back, the data is intact again; then all extents get checksums.
     flip(&home, 2, at);
     let record = check(&home, 1);
     assert!(record.replicas_match() && record.repaired == 0, "{record:?}");
+
     for node in [2, 1] {
         flip(&home, node, at);
         let record = check(&home, 1);
         assert_eq!((record.repaired, record.replicas_match()), (1, true), "{record:?}");
         assert_eq!(record.repairs.last().unwrap().wrong, [node]);
     }
+
     home.detach(1).unwrap();
-    all_alike(&home);
+    assert_replicas_equal(&home);
 }
 
 /// A file is written while radiator 3 is off, rots on the active one, and is then copied to 3.
@@ -154,6 +165,7 @@ fn after_a_summer(subnet: u8, is_compared: bool) -> (Home, ScrubRecord) {
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
     check(&home, 1);
+
     home.quit(3);
     home.until_in_sync(&[1, 2]);
     write_marked(&mount, "summer");
@@ -162,7 +174,8 @@ fn after_a_summer(subnet: u8, is_compared: bool) -> (Home, ScrubRecord) {
     if is_compared {
         check(&home, 1);
     }
-    flip(&home, 1, place_of(&home, 1, "summer"));
+
+    flip(&home, 1, offset_of(&home, 1, "summer"));
     home.start(3);
     home.until_in_sync(&[1, 2, 3]);
     let record = check(&home, 1);
@@ -173,7 +186,7 @@ fn after_a_summer(subnet: u8, is_compared: bool) -> (Home, ScrubRecord) {
 fn rot_that_a_resync_has_copied_does_not_outvote_the_good_copy() {
     let (home, record) = after_a_summer(211, false);
     assert!(
-        record.repaired == 0 && record.open[&(place_of(&home, 2, "summer") / MIB)].undecided,
+        record.repaired == 0 && record.open[&(offset_of(&home, 2, "summer") / MIB)].undecided,
         "{record:?}"
     );
 }
@@ -182,7 +195,7 @@ fn rot_that_a_resync_has_copied_does_not_outvote_the_good_copy() {
 fn what_two_replicas_have_agreed_on_in_summer_is_right_in_autumn() {
     let (home, record) = after_a_summer(212, true);
     assert_eq!(record.repairs[0].wrong, [1, 3]);
-    assert_eq!(place_of(&home, 1, "summer"), place_of(&home, 3, "summer"));
+    assert_eq!(offset_of(&home, 1, "summer"), offset_of(&home, 3, "summer"));
 }
 
 #[test]
@@ -190,6 +203,7 @@ fn comparing_replicas_during_writes_causes_no_false_alarm() {
     let home = Home::at_pace(134, 3, SIZE, &[], NEVER);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
+
     let stop = Arc::new(AtomicBool::new(false));
     let longest = Arc::new(AtomicU64::new(0));
     let writers: Vec<_> = (0..3u8)
@@ -214,17 +228,20 @@ fn comparing_replicas_during_writes_causes_no_false_alarm() {
             })
         })
         .collect();
+
     for _ in 0..5 {
         let record = check(&home, 1);
         assert!(record.replicas_match() && record.repaired_ever == 0, "{record:?}\n{}", home.describe());
         assert_eq!(record.compared, [1, 2, 3].into());
     }
+
     stop.store(true, Ordering::Relaxed);
     let written: u64 = writers.into_iter().map(|writer| writer.join().unwrap()).sum();
     println!("{written} writes meanwhile, the longest took {} ms", longest.load(Ordering::Relaxed));
     assert!(written > 100 && !home.describe().contains("the replicas differ"), "{}", home.describe());
+
     home.detach(1).unwrap();
-    all_alike(&home);
+    assert_replicas_equal(&home);
 }
 
 #[test]
@@ -234,17 +251,20 @@ fn the_background_scrub_finds_bit_rot_and_the_next_primary_continues_it() {
     home.quit(3);
     home.pace_ms = Some((1 << 40, 50));
     home.start(3);
+
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
     (0..7).for_each(|number| write_marked(&mount, &number.to_string()));
     home.until("some of it was looked at", || scrub_record(&home, 1).next >= 5);
     let begun = scrub_record(&home, 1);
     assert!(begun.running, "{begun:?}");
+
     home.detach(1).unwrap();
     let mount = home.attach(3).unwrap();
     let record = scrub_record(&home, 3);
     assert!(record.next >= 4 && record.began_ms == begun.began_ms, "it began again: {record:?}");
     write_marked(&mount, "later");
+
     // It ends, and the next requested search starts from the beginning.
     home.until("the pass ends", || !scrub_record(&home, 3).running);
     let ended = scrub_record(&home, 3);
@@ -256,13 +276,15 @@ fn the_background_scrub_finds_bit_rot_and_the_next_primary_continues_it() {
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
     check(&home, 1);
+
     write_marked(&mount, "large");
-    flip(&home, 3, place_of(&home, 3, "large") + 77);
+    flip(&home, 3, offset_of(&home, 3, "large") + 77);
     home.until("it is found and repaired unasked", || scrub_record(&home, 1).repaired_ever == 1);
     assert_eq!(scrub_record(&home, 1).repairs[0].wrong, [3]);
+
     std::thread::sleep(Duration::from_millis(100));
     home.detach(1).unwrap();
-    all_alike(&home);
+    assert_replicas_equal(&home);
 }
 
 #[test]
@@ -271,8 +293,10 @@ fn the_background_scrub_passes_a_large_volume_by_what_it_holds_and_finds_data_in
     let home = Home::at_pace(221, 3, 32 << 30, &[], Some((1_000, 20)));
     home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
+
     let at = (30 << 30) + 1000 * MIB;
     flip(&home, 3, at);
+
     home.until("it is found and repaired unasked", || scrub_record(&home, 1).repaired_ever == 1);
     let repair = &scrub_record(&home, 1).repairs[0];
     assert_eq!((repair.extent, &repair.wrong[..]), (at / MIB, &[3][..]));

@@ -2,7 +2,7 @@
 //! damaged in its first block, or full for a while. Needs root.
 
 use crate::home::Home;
-use crate::home::letters::{deliver, has_all};
+use crate::home::letters::{assert_has_letters, deliver};
 use std::fs::File;
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
@@ -35,12 +35,13 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// Checks, with the volume detached, that a replica equals the first one and can be used as well.
-fn holds_the_mails(home: &Home, node: NodeId) {
+fn assert_holds_the_mails(home: &Home, node: NodeId) {
     let whole = home.device(1);
     let other = home.device(node);
     let parts = whole.chunks(MIB as usize).zip(other.chunks(MIB as usize));
     let lacking = parts.filter(|(whole, other)| whole != other).count();
     assert_eq!(lacking, 0, "MiB that radiator {node} lacks, though it counts as in sync");
+
     let mount = home.attach(node).unwrap();
     let mails = std::fs::read(mount.join("mails")).unwrap();
     assert!(mails == vec![7; 8 * MIB as usize], "the mails are others on radiator {node}");
@@ -53,18 +54,19 @@ fn a_replica_without_its_image_is_fully_copied_before_it_is_in_sync() {
     home.until_in_sync(&[1, 2, 3]);
     write(&mount.join("mails"), 8).unwrap();
     home.detach(1).unwrap();
+
     // The service starts again: a new epoch, in which mails are only read.
     home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
 
     home.kill(3);
     home.until_in_sync(&[1, 2]);
-    std::fs::remove_file(home.radiators[&3].places.image()).unwrap();
+    std::fs::remove_file(home.radiators[&3].paths.image()).unwrap();
     home.start(3);
     home.until_in_sync(&[1, 2, 3]);
 
     home.detach(1).unwrap();
-    holds_the_mails(&home, 3);
+    assert_holds_the_mails(&home, 3);
 }
 
 #[test]
@@ -72,7 +74,8 @@ fn a_rolled_back_replica_is_resynced_before_it_is_in_sync() {
     let mut home = Home::new(163, 3, 64 * MIB);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
-    let folder = home.radiators[&2].places.dir.clone();
+
+    let folder = home.radiators[&2].paths.dir.clone();
     let backup = home.root.path().join("backup");
     home.kill(2);
     home.until_in_sync(&[1, 3]);
@@ -88,7 +91,7 @@ fn a_rolled_back_replica_is_resynced_before_it_is_in_sync() {
     home.until_in_sync(&[1, 2, 3]);
 
     home.detach(1).unwrap();
-    holds_the_mails(&home, 2);
+    assert_holds_the_mails(&home, 2);
 }
 
 /// The whole home was off, and the radiator with the old state comes back first. It waits for the others, and one of
@@ -100,10 +103,11 @@ fn a_rolled_back_replica_does_not_serve_old_data() {
     home.until_in_sync(&[1, 2]);
     home.detach(1).unwrap();
     home.kill(2);
-    let folder = home.radiators[&2].places.dir.clone();
+    let folder = home.radiators[&2].paths.dir.clone();
     let backup = home.root.path().join("backup");
     copy(&folder, &backup);
     home.start(2);
+
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
     write(&mount.join("mails"), 8).unwrap();
@@ -113,20 +117,23 @@ fn a_rolled_back_replica_does_not_serve_old_data() {
     home.kill(2);
     copy(&backup, &folder);
     home.start(2);
+
     let (attaching, _) = home.begin_to_attach(2).unwrap();
     std::thread::sleep(std::time::Duration::from_secs(2));
     assert!(!attaching.is_finished(), "it asks the other member first");
+
     home.start(1);
     assert!(home.wait(attaching).unwrap().is_err(), "it served what was true a week ago");
     home.until(
         "it says why",
-        || matches!(&home.status(2).state, ReplicaState::Failed(why) if why.contains("older state")),
+        || matches!(&home.status(2).state, ReplicaState::Failed(reason) if reason.contains("older state")),
     );
+
     let mount = home.attach(1).unwrap();
     assert!(std::fs::read(mount.join("mails")).unwrap() == vec![7; 8 * MIB as usize]);
     home.until_in_sync(&[1, 2]);
     home.detach(1).unwrap();
-    holds_the_mails(&home, 2);
+    assert_holds_the_mails(&home, 2);
 }
 
 #[test]
@@ -135,7 +142,8 @@ fn a_damaged_volume_is_never_formatted_at_a_failover() {
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
     deliver(&mount, 0..5).unwrap();
-    let image = File::options().write(true).open(home.radiators[&2].places.image()).unwrap();
+
+    let image = File::options().write(true).open(home.radiators[&2].paths.image()).unwrap();
     image.write_all_at(&[0, 0], MAGIC).unwrap();
     home.kill(1);
 
@@ -143,13 +151,13 @@ fn a_damaged_volume_is_never_formatted_at_a_failover() {
     if let Ok(mount) = home.attach(2) {
         let left: Vec<_> = std::fs::read_dir(&mount).unwrap().map(|e| e.unwrap().file_name()).collect();
         assert!(left.len() > 5, "the failover to radiator 2 found an empty file system: {left:?}");
-        has_all(&mount, 0..5);
+        assert_has_letters(&mount, 0..5);
     }
 }
 
 #[test]
 fn the_last_copy_is_used_again_once_its_disk_has_room() {
-    is_used_again(&Home::on_disks(162, 1, 64 * MIB, &[(1, 100)]));
+    assert_used_again_after_full_disk(&Home::on_disks(162, 1, 64 * MIB, &[(1, 100)]));
 }
 
 /// A disk of 256 MiB with btrfs, which writes everything to a new place, so that activity log and headers need space
@@ -165,13 +173,14 @@ fn btrfs(root: &Path, disk: &Path) -> bool {
 
 #[test]
 fn the_last_copy_is_used_again_once_its_disk_with_btrfs_has_room() {
-    is_used_again(&Home::over(169, 1, 64 * MIB, |_, root, disk| btrfs(root, disk)));
+    assert_used_again_after_full_disk(&Home::over(169, 1, 64 * MIB, |_, root, disk| btrfs(root, disk)));
 }
 
 /// Another program fills the disk under the only copy, and later frees the space.
-fn is_used_again(home: &Home) {
+fn assert_used_again_after_full_disk(home: &Home) {
     let mount = home.attach(1).unwrap();
     deliver(&mount, 0..5).unwrap();
+
     // Another program fills the disk while the service keeps writing.
     let films = home.disks[0].join("films");
     assert!(write(&films, 300).is_err(), "the disk is not full");
@@ -181,7 +190,8 @@ fn is_used_again(home: &Home) {
     std::fs::remove_file(films).unwrap();
     rustix::fs::syncfs(File::open(&home.disks[0]).unwrap()).unwrap();
     home.until("it is opened again", || !matches!(home.status(1).state, ReplicaState::Failed(_)));
+
     let mount = home.attach(1).unwrap();
-    has_all(&mount, 0..5);
+    assert_has_letters(&mount, 0..5);
     deliver(&mount, 5..8).unwrap();
 }

@@ -18,7 +18,7 @@ pub fn check_result(home: &Home, node: NodeId) -> ImageCheck {
     let mut result = None;
     home.until("the image is checked", || {
         let found = home.wait(control.check_image(None)).unwrap();
-        result = Some(found).filter(|found| !found.is_running());
+        result = if found.is_running() { None } else { Some(found) };
         result.is_some()
     });
     result.unwrap()

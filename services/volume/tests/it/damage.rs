@@ -1,7 +1,7 @@
 //! A folder's block in ext4 is damaged behind the back of real volume processes. Needs root.
 
 use crate::home::Home;
-use crate::home::letters::{deliver, has_all, read, text};
+use crate::home::letters::{assert_has_letters, deliver, read, text};
 use crate::repair_snapshot::{fill_disk, pretend_reboot};
 use std::fs::File;
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt};
@@ -28,8 +28,9 @@ fn inbox(home: &Home) -> u64 {
 
 fn overwrite(home: &Home, nodes: &[NodeId], at: u64, bytes: &[u8]) {
     for node in nodes {
-        let image = File::options().write(true).open(home.radiators[node].places.image()).unwrap();
-        image.write_all_at(bytes, at).and_then(|()| image.sync_all()).unwrap();
+        let image = File::options().write(true).open(home.radiators[node].paths.image()).unwrap();
+        image.write_all_at(bytes, at).unwrap();
+        image.sync_all().unwrap();
     }
 }
 
@@ -40,7 +41,7 @@ fn byte_at(file: &Path, at: u64) -> u8 {
 }
 
 /// Lets the kernel find the damage, and returns what the process makes of it.
-fn stumble(home: &Home) -> Damage {
+fn provoke_damage(home: &Home) -> Damage {
     let mount = home.attach(1).unwrap();
     read(&mount.join("inbox/letter0")).unwrap_err();
     home.until("the damage is noticed", || home.status(1).health.damage.is_some());
@@ -52,33 +53,33 @@ fn restart(home: &Home, from: NodeId, on: NodeId) -> (PathBuf, Option<Damage>) {
     (home.attach(on).unwrap(), home.status(on).health.damage)
 }
 
-fn ask_for_full_check(home: &Home, node: NodeId, accept_loss: bool) {
+fn request_full_check(home: &Home, node: NodeId, accept_loss: bool) {
     home.wait(home.radiators[&node].control.full_check(FullCheck { accept_loss })).unwrap();
 }
 
-/// What the last repair on a radiator has lost.
-fn lost(home: &Home, node: NodeId) -> Vec<String> {
+/// Returns the files that the last repair on a radiator has lost.
+fn files_lost_in_repair(home: &Home, node: NodeId) -> Vec<String> {
     let mut status = home.status(node);
     let snapshot = status.health.snapshots.pop().unwrap();
     let taken_in = status.snapshots.iter().find(|it| it.name == snapshot).unwrap().epoch;
     assert_eq!(taken_in, status.epoch, "by this the daemon tells it from an earlier repair");
-    let list = lost_files::read(&home.radiators[&node].places, &snapshot).unwrap().unwrap();
+    let list = lost_files::read(&home.radiators[&node].paths, &snapshot).unwrap().unwrap();
     list.iter().map(ToString::to_string).collect()
 }
 
 fn debugfs(home: &Home, request: &str) -> String {
-    let image = format!("{}?offset={MIB}", home.radiators[&1].places.image().display());
+    let image = format!("{}?offset={MIB}", home.radiators[&1].paths.image().display());
     String::from_utf8(Command::new("debugfs").args(["-R", request, &image]).output().unwrap().stdout).unwrap()
 }
 
-/// Where a file's inode is in an image.
+/// Returns the offset of a file's inode in an image.
 fn inode(home: &Home, path: &str) -> u64 {
     let place = debugfs(home, &format!("imap {path}"));
     let (block, offset) = place.split_once("located at block ").unwrap().1.split_once(", offset 0x").unwrap();
     MIB + BLOCK * block.parse::<u64>().unwrap() + u64::from_str_radix(offset.trim(), 16).unwrap()
 }
 
-/// What a volume process and its finished children have read so far.
+/// Returns the bytes that a volume process and its finished children have read so far.
 fn read_bytes(home: &Home, node: NodeId) -> u64 {
     let counters = std::fs::read_to_string(format!("/proc/{}/io", home.pid(node).as_raw_nonzero())).unwrap();
     counters.lines().find_map(|line| line.strip_prefix("rchar: ")).unwrap().parse().unwrap()
@@ -90,13 +91,14 @@ fn cost_of_a_repair(subnet: u8, film_bytes: u64) -> [u64; 3] {
     let at = inbox(&home) + 500;
     std::fs::write(home.attach(1).unwrap().join("film"), vec![1; film_bytes as usize]).unwrap();
     home.detach(1).unwrap();
+
     overwrite(&home, &[1, 2], at, b"x");
     home.attach(1).unwrap();
-    ask_for_full_check(&home, 1, false);
+    request_full_check(&home, 1, false);
 
     let before = [1, 2].map(|node| read_bytes(&home, node));
-    has_all(&restart(&home, 1, 1).0.join("inbox"), 0..3);
-    let snapshot = home.radiators[&1].places.snapshot(&home.status(1).health.snapshots[0]);
+    assert_has_letters(&restart(&home, 1, 1).0.join("inbox"), 0..3);
+    let snapshot = home.radiators[&1].paths.snapshot(&home.status(1).health.snapshots[0]);
     let room = snapshot.dir.join("bytes").metadata().unwrap().blocks() * 512;
     [read_bytes(&home, 1) - before[0], read_bytes(&home, 2) - before[1], room]
 }
@@ -116,20 +118,22 @@ fn the_files_from_before_a_repair_outlive_new_writes_a_trim_and_a_reboot() {
     let mount = home.attach(1).unwrap();
     deliver(&mount, 0..20).unwrap();
     std::fs::write(mount.join("film"), vec![1; 20 << 20]).unwrap();
-    ask_for_full_check(&home, 1, false);
+
+    request_full_check(&home, 1, false);
     assert_eq!(restart(&home, 1, 1).1, None);
 
     (0..20).for_each(|number| std::fs::write(mount.join(format!("letter{number}")), "new").unwrap());
     std::fs::remove_file(mount.join("film")).unwrap();
     File::open(&mount).unwrap().sync_all().unwrap();
     home.wait(home.radiators[&1].control.trim()).unwrap();
+
     let name = home.status(1).health.snapshots[0].clone();
     home.kill(1);
-    pretend_reboot(&home.radiators[&1].places.snapshot(&name).dir);
+    pretend_reboot(&home.radiators[&1].paths.snapshot(&name).dir);
     home.start(1);
 
     let before = home.wait(home.radiators[&1].control.mount_snapshot(name)).unwrap();
-    has_all(&before, 0..20);
+    assert_has_letters(&before, 0..20);
     assert!(std::fs::read(before.join("film")).unwrap() == vec![1; 20 << 20]);
 }
 
@@ -149,13 +153,14 @@ fn a_process_that_is_killed_in_the_rehearsal_and_in_the_repair_keeps_the_state_f
     std::fs::create_dir(&tools).unwrap();
     std::fs::write(tools.join("e2fsck"), script).unwrap();
     std::fs::set_permissions(tools.join("e2fsck"), PermissionsExt::from_mode(0o755)).unwrap();
+
     home.tools = Some(tools);
     home.kill(1);
     home.start(1);
-    stumble(&home);
+    provoke_damage(&home);
     home.detach(1).unwrap();
 
-    let snapshots = thermidor_volume::snapshot::folder(&home.radiators[&1].places.dir);
+    let snapshots = thermidor_volume::snapshot::folder(&home.radiators[&1].paths.dir);
     for snapshots_left in [0, 1] {
         home.attach(1).unwrap_err();
         home.kill(1);
@@ -163,7 +168,7 @@ fn a_process_that_is_killed_in_the_rehearsal_and_in_the_repair_keeps_the_state_f
         assert_eq!(snapshots.read_dir().unwrap().count(), snapshots_left);
     }
 
-    has_all(&home.attach(1).unwrap().join("inbox"), 0..3);
+    assert_has_letters(&home.attach(1).unwrap().join("inbox"), 0..3);
     let name = home.status(1).health.snapshots[0].clone();
     let before = home.wait(home.radiators[&1].control.mount_snapshot(name)).unwrap();
     assert!(before.join("inbox").is_dir() && read(&before.join("inbox/letter0")).is_err());
@@ -193,11 +198,12 @@ fn a_bad_block_that_only_another_bad_block_leads_to_comes_from_the_other_replica
 
     overwrite(&home, &[1], inode(&home, "/inbox"), &[0; 256]);
     overwrite(&home, &[1], block, &[7; BLOCK as usize]);
+
     home.attach(1).unwrap();
-    ask_for_full_check(&home, 1, false);
-    let (mount, left) = restart(&home, 1, 1);
-    assert_eq!(left, None);
-    has_all(&mount.join("inbox"), 0..3);
+    request_full_check(&home, 1, false);
+    let (mount, remaining_damage) = restart(&home, 1, 1);
+    assert_eq!(remaining_damage, None);
+    assert_has_letters(&mount.join("inbox"), 0..3);
 }
 
 #[test]
@@ -211,37 +217,40 @@ fn a_repair_lists_exactly_the_files_whose_inodes_were_destroyed() {
     read(&home.attach(1).unwrap().join("inbox/letter10")).unwrap_err();
     home.until("the damage is noticed", || home.status(1).health.damage.is_some());
     if restart(&home, 1, 1).1.is_some() {
-        ask_for_full_check(&home, 1, false);
+        request_full_check(&home, 1, false);
     }
-    let (mount, left) = restart(&home, 1, 1);
-    assert_eq!(left, None);
-    let mut gone =
-        Vec::from_iter((0..20).map(|n| format!("inbox/letter{n}")).filter(|it| !mount.join(it).exists()));
+
+    let (mount, remaining_damage) = restart(&home, 1, 1);
+    assert_eq!(remaining_damage, None);
+    let mut gone: Vec<_> =
+        (0..20).map(|n| format!("inbox/letter{n}")).filter(|it| !mount.join(it).exists()).collect();
     gone.sort();
     assert!(gone.contains(&"inbox/letter10".to_owned()), "{gone:?}");
-    assert_eq!(lost(&home, 1), gone);
+    assert_eq!(files_lost_in_repair(&home, 1), gone);
 }
 
 #[test]
 fn damage_on_all_replicas_is_repaired_after_a_snapshot_and_only_once_a_day() {
     let mut home = Home::at_pace(201, 3, SIZE, &[], NEVER);
     let at = inbox(&home) + 500;
+
     home.attach(1).unwrap();
-    ask_for_full_check(&home, 1, false);
+    request_full_check(&home, 1, false);
     restart(&home, 1, 1);
     assert_eq!(home.status(1).health, Health { checked: Some(Checked::NoDamage), ..Health::default() });
     home.detach(1).unwrap();
 
     overwrite(&home, &[1, 2, 3], at, b"x");
-    assert_eq!(stumble(&home), Damage::Due);
-    let (mount, left) = restart(&home, 1, 1);
-    assert_eq!(left, None);
-    has_all(&mount.join("inbox"), 0..3);
+    assert_eq!(provoke_damage(&home), Damage::Due);
+
+    let (mount, remaining_damage) = restart(&home, 1, 1);
+    assert_eq!(remaining_damage, None);
+    assert_has_letters(&mount.join("inbox"), 0..3);
     home.detach(1).unwrap();
-    home.nodes().into_iter().for_each(|node| home.is_clean(node));
+    home.nodes().into_iter().for_each(|node| home.assert_clean(node));
 
     overwrite(&home, &[1, 2, 3], at, b"y");
-    assert_eq!(stumble(&home), Damage::Unrepaired(Obstacle::Recurring));
+    assert_eq!(provoke_damage(&home), Damage::Unrepaired(Obstacle::Recurring));
 
     home.kill(1);
     home.start(1);
@@ -254,12 +263,13 @@ fn damage_on_all_replicas_is_repaired_after_a_snapshot_and_only_once_a_day() {
 fn a_block_that_e2fsck_could_not_repair_comes_from_the_other_replica() {
     let home = Home::at_pace(202, 2, SIZE, &[], NEVER);
     overwrite(&home, &[1], inbox(&home), &[7; BLOCK as usize]);
-    stumble(&home);
-    let (mount, left) = restart(&home, 1, 1);
-    assert_eq!(left, None);
-    has_all(&mount.join("inbox"), 0..3);
+
+    provoke_damage(&home);
+    let (mount, remaining_damage) = restart(&home, 1, 1);
+    assert_eq!(remaining_damage, None);
+    assert_has_letters(&mount.join("inbox"), 0..3);
     assert!(!home.status(1).health.has_stale_cache);
-    assert_eq!(lost(&home, 1), [""; 0]);
+    assert_eq!(files_lost_in_repair(&home, 1), [""; 0]);
 }
 
 #[test]
@@ -267,31 +277,36 @@ fn a_radiator_that_has_not_seen_the_damage_changes_neither_of_two_different_copi
     let home = Home::at_pace(203, 2, SIZE, &[], NEVER);
     let at = inbox(&home) + 500;
     overwrite(&home, &[1], at, b"x");
-    stumble(&home);
-    let (mount, left) = restart(&home, 1, 2);
-    assert_eq!(left, Some(Damage::Unrepaired(Obstacle::ReplicasDiffer)));
-    has_all(&mount.join("inbox"), 0..3);
-    assert_eq!([1, 2].map(|node| byte_at(&home.radiators[&node].places.image(), at)), [b'x', 0]);
-    for (accept_loss, left) in [(false, left), (true, None)] {
-        ask_for_full_check(&home, 2, accept_loss);
-        assert_eq!(restart(&home, 2, 2).1, left);
+    provoke_damage(&home);
+
+    let (mount, remaining_damage) = restart(&home, 1, 2);
+    assert_eq!(remaining_damage, Some(Damage::Unrepaired(Obstacle::ReplicasDiffer)));
+    assert_has_letters(&mount.join("inbox"), 0..3);
+    assert_eq!([1, 2].map(|node| byte_at(&home.radiators[&node].paths.image(), at)), [b'x', 0]);
+
+    for (accept_loss, remaining_damage) in [(false, remaining_damage), (true, None)] {
+        request_full_check(&home, 2, accept_loss);
+        assert_eq!(restart(&home, 2, 2).1, remaining_damage);
     }
-    has_all(&restart(&home, 2, 1).0.join("inbox"), 0..3);
+    assert_has_letters(&restart(&home, 2, 1).0.join("inbox"), 0..3);
 }
 
 #[test]
 fn severe_damage_is_tried_once_and_then_waits_for_a_full_check() {
     let home = Home::at_pace(204, 2, SIZE, &[], NEVER);
     overwrite(&home, &[1, 2], inbox(&home), &[7; BLOCK as usize]);
-    stumble(&home);
+    provoke_damage(&home);
+
     for on in [1, 2] {
         assert_eq!(restart(&home, 1, on).1, Some(Damage::Unrepaired(Obstacle::NeedsFullCheck)));
     }
     assert_eq!([1, 2].map(|node| home.status(node).health.snapshots.len()), [1, 0]);
-    ask_for_full_check(&home, 2, false);
-    let (mount, left) = restart(&home, 2, 2);
-    assert_eq!(left, None);
-    assert_eq!(lost(&home, 2), ["inbox/ (may lack files)"]);
+
+    request_full_check(&home, 2, false);
+    let (mount, remaining_damage) = restart(&home, 2, 2);
+    assert_eq!(remaining_damage, None);
+    assert_eq!(files_lost_in_repair(&home, 2), ["inbox/ (may lack files)"]);
+
     let found = std::fs::read_dir(mount.join("lost+found")).unwrap();
     let mut letters: Vec<String> = found.map(|entry| read(&entry.unwrap().path()).unwrap()).collect();
     letters.sort();
@@ -302,17 +317,22 @@ fn severe_damage_is_tried_once_and_then_waits_for_a_full_check() {
 fn without_room_for_a_snapshot_nothing_is_repaired_until_a_person_accepts_that() {
     let home = Home::at_pace(205, 1, SIZE, &[(1, 50)], NEVER);
     overwrite(&home, &[1], inbox(&home) + 500, b"x");
-    stumble(&home);
+    provoke_damage(&home);
+
     // This leaves 2 MiB beside the volume's reserve.
     fill_disk(&home.disks[0], 6 * MIB);
+
     for accept_loss in [false, true] {
-        let (mount, left) = restart(&home, 1, 1);
-        assert!(matches!(left, Some(Damage::Unrepaired(Obstacle::NoSnapshot(_)))), "{left:?}");
+        let (mount, remaining_damage) = restart(&home, 1, 1);
+        assert!(
+            matches!(remaining_damage, Some(Damage::Unrepaired(Obstacle::NoSnapshot(_)))),
+            "{remaining_damage:?}"
+        );
         assert_eq!(home.status(1).snapshots, []);
         read(&mount.join("inbox/letter0")).unwrap_err();
-        ask_for_full_check(&home, 1, accept_loss);
+        request_full_check(&home, 1, accept_loss);
     }
-    has_all(&restart(&home, 1, 1).0.join("inbox"), 0..3);
+    assert_has_letters(&restart(&home, 1, 1).0.join("inbox"), 0..3);
 }
 
 #[test]
@@ -320,22 +340,24 @@ fn a_file_system_that_cannot_be_mounted_waits_for_a_full_check() {
     let home = Home::at_pace(206, 1, SIZE, &[], NEVER);
     inbox(&home);
     overwrite(&home, &[1], MIB + 1024, &[0; 1024]);
+
     home.attach(1).unwrap_err();
     let (attaching, _) = home.begin_to_attach(1).unwrap();
     let waits = Some(Damage::Unrepaired(Obstacle::NeedsFullCheck));
     home.until("it asks for a person", || home.status(1).health.damage == waits);
     assert_eq!(home.status(1).health.snapshots.len(), 1);
-    ask_for_full_check(&home, 1, false);
-    has_all(&home.wait(attaching).unwrap().unwrap().join("inbox"), 0..3);
+
+    request_full_check(&home, 1, false);
+    assert_has_letters(&home.wait(attaching).unwrap().unwrap().join("inbox"), 0..3);
 }
 
 /// Repairs a damaged folder on radiator 1, and returns the mountpoint.
 fn repaired(home: &Home) -> PathBuf {
     overwrite(home, &home.nodes(), inbox(home) + 500, b"x");
     home.attach(1).unwrap();
-    ask_for_full_check(home, 1, false);
-    let (mount, left) = restart(home, 1, 1);
-    assert_eq!(left, None);
+    request_full_check(home, 1, false);
+    let (mount, remaining_damage) = restart(home, 1, 1);
+    assert_eq!(remaining_damage, None);
     mount
 }
 
@@ -344,18 +366,19 @@ fn a_repairs_snapshot_that_is_given_up_stays_listed_until_it_is_removed() {
     let mut home = Home::at_pace(216, 1, SIZE, &[(1, 50)], NEVER);
     repaired(&home);
     let name = home.status(1).health.snapshots[0].clone();
+
     let filler = fill_disk(&home.disks[0], 3 * MIB);
     home.until("it is given up", || home.status(1).health.given_up.contains_key(&name));
     std::fs::remove_file(filler).unwrap();
 
     // A check takes a snapshot too, and drops it since it finds nothing.
-    ask_for_full_check(&home, 1, false);
+    request_full_check(&home, 1, false);
     restart(&home, 1, 1);
     home.kill(1);
     home.start(1);
     let health = home.status(1).health;
     assert!(health.snapshots.contains(&name) && health.given_up.contains_key(&name), "{health:?}");
-    assert!(lost_files::read(&home.radiators[&1].places, &name).unwrap().is_some());
+    assert!(lost_files::read(&home.radiators[&1].paths, &name).unwrap().is_some());
 
     home.wait(home.radiators[&1].control.remove_snapshot(name)).unwrap();
     assert_eq!(home.status(1).health, Health::default());
@@ -367,7 +390,8 @@ fn a_repairs_snapshot_on_any_replica_suspends_the_regular_trim() {
     repaired(&home);
     home.detach(1).unwrap();
     let name = home.status(1).health.snapshots[0].clone();
-    home.trim_every_ms = 100;
+
+    home.trim_interval_ms = 100;
     for node in home.nodes() {
         home.quit(node);
         home.start(node);
@@ -381,6 +405,7 @@ fn a_repairs_snapshot_on_any_replica_suspends_the_regular_trim() {
         std::fs::write(mount.join("film"), vec![1; 20 << 20]).unwrap();
         sync();
         let before = used_bytes();
+
         std::fs::remove_file(mount.join("film")).unwrap();
         sync();
         std::thread::sleep(std::time::Duration::from_secs(1));
@@ -410,6 +435,7 @@ fn a_repairs_snapshot_outlives_a_later_rehearsal_that_would_fill_the_disk() {
     std::fs::create_dir(&tools).unwrap();
     std::fs::write(tools.join("e2fsck"), script).unwrap();
     std::fs::set_permissions(tools.join("e2fsck"), PermissionsExt::from_mode(0o755)).unwrap();
+
     home.tools = Some(tools);
     home.quit(1);
     home.start(1);
@@ -417,9 +443,12 @@ fn a_repairs_snapshot_outlives_a_later_rehearsal_that_would_fill_the_disk() {
     // This leaves 2 MiB beside the volume's reserve.
     fill_disk(&home.disks[0], 6 * MIB);
 
-    ask_for_full_check(&home, 1, false);
-    let left = restart(&home, 1, 1).1;
-    assert!(matches!(left, Some(Damage::Unrepaired(Obstacle::NoSnapshot(_)))), "{left:?}");
+    request_full_check(&home, 1, false);
+    let remaining_damage = restart(&home, 1, 1).1;
+    assert!(
+        matches!(remaining_damage, Some(Damage::Unrepaired(Obstacle::NoSnapshot(_)))),
+        "{remaining_damage:?}"
+    );
     let health = home.status(1).health;
     assert!(health.snapshots.len() == 1 && health.given_up.is_empty(), "{health:?}");
 }

@@ -4,7 +4,7 @@
 
 use crate::check::check_failed;
 use crate::home::Home;
-use crate::home::letters::{self, has_all};
+use crate::home::letters::{self, assert_has_letters};
 use rustix::process::Signal;
 use std::fs::File;
 use std::io::{Read, Write};
@@ -31,15 +31,15 @@ fn deliver(mount: &Path, numbers: std::ops::Range<u32>) -> Duration {
     numbers.map(one).max().unwrap_or_default()
 }
 
-fn all_alike(home: &Home, nodes: &[NodeId]) {
+fn assert_replicas_equal(home: &Home, nodes: &[NodeId]) {
     let first = home.device(nodes[0]);
     for node in nodes {
-        home.is_clean(*node);
+        home.assert_clean(*node);
         assert!(home.device(*node) == first, "the image of {node} differs\n{}", home.describe());
     }
 }
 
-/// What is done to an image in use, and a name for it.
+/// A test's subnet, what is done to an image in use, and the word that the error must contain.
 type Harm = (u8, fn(&Path), &'static str);
 
 #[test]
@@ -52,22 +52,24 @@ fn a_standby_reports_a_truncated_or_deleted_image() {
         ),
         (142, |image| std::fs::remove_file(image).unwrap(), "deleted"),
     ];
-    for (subnet, harm, word) in harms {
+    for (subnet, harm, expected) in harms {
         let home = Home::new(subnet, 3, SIZE);
         let mount = home.attach(1).unwrap();
         home.until_in_sync(&[1, 2, 3]);
         deliver(&mount, 0..5);
-        harm(&home.radiators[&2].places.image());
+
+        harm(&home.radiators[&2].paths.image());
         deliver(&mount, 5..10);
         home.until_in_sync(&[1, 3]);
-        let words = home.failure_text(2);
-        assert!(words.contains(word), "{words}");
-        println!("{words}");
+        let failure = home.failure_text(2);
+        assert!(failure.contains(expected), "{failure}");
+        println!("{failure}");
+
         deliver(&mount, 10..15);
         home.detach(1).unwrap();
-        all_alike(&home, &[1, 3]);
+        assert_replicas_equal(&home, &[1, 3]);
         let mount = home.attach(3).unwrap();
-        has_all(&mount, 0..15);
+        assert_has_letters(&mount, 0..15);
     }
 }
 
@@ -77,13 +79,15 @@ fn an_image_truncated_under_the_active_moves_the_service_without_data_loss() {
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
     deliver(&mount, 0..5);
-    File::options().write(true).open(home.radiators[&1].places.image()).unwrap().set_len(9 * MIB).unwrap();
+
+    File::options().write(true).open(home.radiators[&1].paths.image()).unwrap().set_len(9 * MIB).unwrap();
     let late = File::create(mount.join("late")).and_then(|file| file.sync_all());
     assert!(late.is_err(), "acknowledged on a truncated image");
     home.until("the device is taken away", || home.status(1).state != ReplicaState::Active);
     assert!(home.failure_text(1).contains("truncated"), "{}", home.failure_text(1));
+
     let mount = home.attach(2).unwrap();
-    has_all(&mount, 0..5);
+    assert_has_letters(&mount, 0..5);
 }
 
 #[test]
@@ -92,14 +96,16 @@ fn a_frozen_replica_is_dropped_after_its_timeout() {
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
     deliver(&mount, 0..5);
+
     home.signal(2, Signal::STOP);
     let longest = deliver(&mount, 5..20);
     println!("the longest fsync took {longest:?}");
     assert_eq!(home.record().in_sync, [1, 3].into());
+
     home.signal(2, Signal::CONT);
     home.until_in_sync(&[1, 2, 3]);
     home.detach(1).unwrap();
-    all_alike(&home, &[1, 2, 3]);
+    assert_replicas_equal(&home, &[1, 2, 3]);
 }
 
 #[test]
@@ -108,7 +114,11 @@ fn a_replica_whose_port_is_taken_says_so_and_follows_once_it_is_free() {
     home.quit(2);
     let other = TcpListener::bind((home.radiators[&2].ip, home.record().port)).unwrap();
     home.start(2);
-    home.until("it says why", || home.status(2).blocked_port.is_some_and(|why| why.contains("is not open")));
+
+    home.until("it says why", || {
+        home.status(2).blocked_port.is_some_and(|reason| reason.contains("is not open"))
+    });
+
     drop(other);
     home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
@@ -122,9 +132,9 @@ fn run(program: &str, arguments: &[&std::ffi::OsStr]) {
 }
 
 /// A disk that can fail: another volume, whose device answers every request with an I/O error once its lease has ended.
-struct Mortal(Home);
+struct FailingDisk(Home);
 
-impl Mortal {
+impl FailingDisk {
     fn new(subnet: u8) -> Self {
         let under = Home::new(subnet, 1, 4 * SIZE);
         under.attach(1).unwrap();
@@ -132,7 +142,7 @@ impl Mortal {
     }
 
     fn mount(&self, disk: &Path) -> bool {
-        run("mount", &["--bind".as_ref(), self.0.radiators[&1].places.mount().as_ref(), disk.as_ref()]);
+        run("mount", &["--bind".as_ref(), self.0.radiators[&1].paths.mount().as_ref(), disk.as_ref()]);
         true
     }
 
@@ -150,48 +160,54 @@ impl Mortal {
 
 #[test]
 fn a_disk_with_io_errors_fails_permanently_without_data_loss() {
-    let bad = Mortal::new(148);
+    let bad = FailingDisk::new(148);
     let home = Home::over(149, 3, SIZE, |node, _, disk| node == 1 && bad.mount(disk));
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
     deliver(&mount, 0..5);
-    let device = loops_of(&home.radiators[&1].places.exported()).unwrap().remove(0);
+
+    let device = loops_of(&home.radiators[&1].paths.exported()).unwrap().remove(0);
     // The kernel counts this up whenever the device gets or loses a file.
     let sequence = Path::new("/sys/block").join(device.file_name().unwrap()).join("diskseq");
     let while_attached = std::fs::read(&sequence).unwrap();
+
     bad.die();
     let late = letters::deliver(&mount, 5..6);
     assert!(late.is_err(), "acknowledged what its disk refused");
     home.until("the device is taken away", || home.status(1).state != ReplicaState::Active);
-    let words = home.failure_text(1);
-    assert!(words.contains("the disk failed"), "{words}");
-    println!("{words}");
-    home.is_gone(1);
+    let failure = home.failure_text(1);
+    assert!(failure.contains("the disk failed"), "{failure}");
+    println!("{failure}");
+    home.assert_device_gone(1);
     home.until("its loop device is released", || std::fs::read(&sequence).unwrap() != while_attached);
+
     // The failure is remembered, even if the disk works again.
     let again = home.attach(1).unwrap_err().to_string();
     println!("{again}");
     assert!(again.contains("marked as failed"), "{again}");
+
     let mount = home.attach(2).unwrap();
-    has_all(&mount, 0..5);
+    assert_has_letters(&mount, 0..5);
     deliver(&mount, 6..8);
     home.until_in_sync(&[2, 3]);
     home.detach(2).unwrap();
-    all_alike(&home, &[2, 3]);
+    assert_replicas_equal(&home, &[2, 3]);
 }
 
 #[test]
 fn the_last_copy_on_a_disk_that_was_away_for_a_moment_is_used_again_after_a_check() {
-    let bad = Mortal::new(182);
+    let bad = FailingDisk::new(182);
     let home = Home::over(183, 1, SIZE, |_, _, disk| bad.mount(disk));
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1]);
     deliver(&mount, 0..5);
+
     bad.die();
     assert!(letters::deliver(&mount, 5..6).is_err(), "acknowledged what its disk refused");
     home.until("the device is taken away", || home.status(1).state != ReplicaState::Active);
-    let words = home.failure_text(1);
-    assert!(words.contains("`thermidor volume check mail`"), "{words}");
+    let failure = home.failure_text(1);
+    assert!(failure.contains("`thermidor volume check mail`"), "{failure}");
+
     let away = check_failed(&home, 1, false);
     assert!(matches!(away.stage, CheckStage::Failed(_)), "it is still away: {away:?}");
     assert!(home.attach(1).is_err());
@@ -201,24 +217,26 @@ fn the_last_copy_on_a_disk_that_was_away_for_a_moment_is_used_again_after_a_chec
     assert_eq!(back.stage, CheckStage::Used, "{back:?}\n{}", home.describe());
     assert!(back.done > 0 && !back.has_losses(), "{back:?}");
     let mount = home.attach(1).unwrap();
-    has_all(&mount, 0..5);
+    assert_has_letters(&mount, 0..5);
     deliver(&mount, 5..8);
 }
 
 #[test]
 fn a_standby_with_io_errors_is_dropped_and_reported_and_rarely_retried() {
-    let bad = Mortal::new(151);
+    let bad = FailingDisk::new(151);
     let home = Home::over(152, 3, SIZE, |node, _, disk| node == 3 && bad.mount(disk));
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
     deliver(&mount, 0..5);
+
     bad.die();
     let longest = deliver(&mount, 5..10);
     println!("the longest fsync took {longest:?}");
     home.until_in_sync(&[1, 2]);
-    let words = home.failure_text(3);
-    assert!(words.contains("the disk failed"), "{words}");
-    println!("{words}");
+    let failure = home.failure_text(3);
+    assert!(failure.contains("the disk failed"), "{failure}");
+    println!("{failure}");
+
     std::thread::sleep(Duration::from_secs(4));
     let log = std::fs::read_to_string(home.root.path().join("3.log")).unwrap();
     let refused = log.matches("refused a session of the active radiator").count();
@@ -226,9 +244,10 @@ fn a_standby_with_io_errors_is_dropped_and_reported_and_rarely_retried() {
     let log = std::fs::read_to_string(home.root.path().join("1.log")).unwrap();
     let attempts = log.matches("a session to a replica ended").count();
     assert!(attempts < 15, "{attempts} attempts\n{log}");
+
     deliver(&mount, 10..15);
     home.detach(1).unwrap();
-    all_alike(&home, &[1, 2]);
+    assert_replicas_equal(&home, &[1, 2]);
 }
 
 /// A disk of 256 MiB with its own file system on a loop device.
@@ -263,15 +282,17 @@ fn a_replica_whose_disk_hangs_is_dropped_and_resyncs_once_it_answers() {
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
     deliver(&mount, 0..5);
+
     let hanging = Hanging::disk(&home.disks[0]);
     let longest = deliver(&mount, 5..20);
     println!("the longest fsync took {longest:?}");
     assert_eq!(home.record().in_sync, [1, 3].into());
+
     drop(hanging);
     home.until_in_sync(&[1, 2, 3]);
     deliver(&mount, 20..25);
     home.detach(1).unwrap();
-    all_alike(&home, &[1, 2, 3]);
+    assert_replicas_equal(&home, &[1, 2, 3]);
 }
 
 #[test]
@@ -279,6 +300,7 @@ fn repeated_reboots_lose_no_data() {
     let mut home = Home::new(146, 3, SIZE);
     let mut mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
+
     let mut letters = 0;
     let mut longest = Duration::ZERO;
     // A secondary that never runs long enough to finish its resync.
@@ -292,6 +314,7 @@ fn repeated_reboots_lose_no_data() {
     }
     println!("{letters} letters past a standby that reboots, the longest fsync took {longest:?}");
     home.until_in_sync(&[1, 2, 3]);
+
     // Primaries that exist only for a moment; each is found again by the next but one.
     for (active, next) in [(1, 2), (2, 3), (3, 1), (1, 2), (2, 1)] {
         deliver(&mount, letters..letters + 2);
@@ -299,11 +322,12 @@ fn repeated_reboots_lose_no_data() {
         home.kill(active);
         home.start(active);
         mount = home.attach(next).unwrap();
-        has_all(&mount, 0..letters);
+        assert_has_letters(&mount, 0..letters);
         home.until_in_sync(&[1, 2, 3]);
     }
+
     home.detach(1).unwrap();
-    all_alike(&home, &[1, 2, 3]);
+    assert_replicas_equal(&home, &[1, 2, 3]);
 }
 
 #[test]
@@ -311,11 +335,13 @@ fn a_volume_process_is_protected_from_memory_shortage_and_terminal_signals() {
     let home = Home::new(147, 1, SIZE);
     let pid = home.pid(1).as_raw_nonzero().get();
     let about = |what: &str| std::fs::read_to_string(format!("/proc/{pid}/{what}")).unwrap();
+
     // Machines whose root lacks CAP_SYS_RESOURCE refuse this, and the process logs it.
     let is_reported = home.describe().contains("can't protect this process when memory is short");
     assert!(about("oom_score_adj").trim() == "-1000" || is_reported, "{}", home.describe());
     println!("oom_score_adj {}", about("oom_score_adj").trim());
-    // Not in the group of programs that write, which may run out of memory.
+
+    // The process is not in the group of programs that write, which may run out of memory.
     let apart = home.describe().contains("a memory control group of its own");
     let group = |groups: &str| {
         let own = groups.lines().filter(|l| l.contains(":memory:") || l.starts_with("0::"));
@@ -325,6 +351,7 @@ fn a_volume_process_is_protected_from_memory_shortage_and_terminal_signals() {
     let ours = group(&std::fs::read_to_string("/proc/self/cgroup").unwrap());
     let named = its.iter().all(|line| line.ends_with("/thermidor-volume-mail"));
     assert!(!apart && named && its != ours, "{its:?}, here {ours:?}\n{}", home.describe());
+
     // After the name in brackets come state, parent, group and session.
     let stat = about("stat");
     let session = stat.rsplit(')').next().unwrap().split_whitespace().nth(3).unwrap();
@@ -332,7 +359,7 @@ fn a_volume_process_is_protected_from_memory_shortage_and_terminal_signals() {
 }
 
 /// Forwards connections and delays every byte.
-fn far_away(listen: Ipv4Addr, to: Ipv4Addr, port: u16, late: Duration) {
+fn start_delaying_proxy(listen: Ipv4Addr, to: Ipv4Addr, port: u16, delay: Duration) {
     let listener = TcpListener::bind((listen, port)).unwrap();
     std::thread::spawn(move || {
         for near in listener.incoming() {
@@ -346,7 +373,7 @@ fn far_away(listen: Ipv4Addr, to: Ipv4Addr, port: u16, late: Duration) {
                 std::thread::spawn(move || {
                     let mut bytes = vec![0; 64 << 10];
                     while let Ok(read @ 1..) = from.read(&mut bytes) {
-                        if send.send((Instant::now() + late, bytes[..read].to_vec())).is_err() {
+                        if send.send((Instant::now() + delay, bytes[..read].to_vec())).is_err() {
                             return;
                         }
                     }
@@ -371,14 +398,17 @@ fn a_replica_with_300_ms_latency_stays_in_sync_and_delays_flushes_only_by_that()
     let mut home = Home::new(145, 2, SIZE);
     let proxy = Ipv4Addr::new(127, 0, 145, 102);
     let real = Ipv4Addr::new(127, 0, 145, 2);
-    far_away(proxy, real, home.record().port, Duration::from_millis(150));
+    start_delaying_proxy(proxy, real, home.record().port, Duration::from_millis(150));
     home.reached_by.insert(2, proxy.into());
+
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
+
     let longest = deliver(&mount, 0..10);
     println!("the longest letter took {longest:?}");
     assert!(longest > Duration::from_millis(300), "it was not waited for: {longest:?}");
     assert_eq!(home.record().in_sync, [1, 2].into(), "it was never dropped\n{}", home.describe());
+
     let began = Instant::now();
     let noise = vec![7; 16 * MIB as usize];
     let mut file = File::create(mount.join("large")).unwrap();
@@ -386,6 +416,7 @@ fn a_replica_with_300_ms_latency_stays_in_sync_and_delays_flushes_only_by_that()
     file.sync_all().unwrap();
     drop(file);
     println!("16 MiB took {:?}", began.elapsed());
+
     home.detach(1).unwrap();
-    all_alike(&home, &[1, 2]);
+    assert_replicas_equal(&home, &[1, 2]);
 }

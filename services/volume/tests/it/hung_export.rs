@@ -7,9 +7,9 @@ use thermidor_host::mountinfo;
 use thermidor_volume::device::{Device, Done, Fault};
 use thermidor_volume::{fuse_export, loop_device};
 
-const WAIT_MAX: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A read announces itself, and then waits for the lock.
+/// A device whose read announces itself, and then waits for the lock.
 struct Hanging {
     reading: mpsc::Sender<()>,
     hang: Mutex<()>,
@@ -50,7 +50,7 @@ fn an_export_that_was_cut_off_is_removed_while_a_read_hangs() {
     let _hanging = device.hang.lock();
     let file = point.path().join(fuse_export::FILE);
     let reader = std::thread::spawn(move || std::fs::read(file));
-    read.recv_timeout(WAIT_MAX).unwrap();
+    read.recv_timeout(TIMEOUT).unwrap();
     loop_device::abort(point.path(), minor).unwrap();
     assert!(reader.join().unwrap().is_err());
 
@@ -60,5 +60,5 @@ fn an_export_that_was_cut_off_is_removed_while_a_read_hangs() {
         drop(export);
         removing.send(()).unwrap();
     });
-    assert_eq!(removed.recv_timeout(WAIT_MAX), Ok(()));
+    assert_eq!(removed.recv_timeout(TIMEOUT), Ok(()));
 }

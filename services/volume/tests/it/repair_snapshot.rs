@@ -103,8 +103,9 @@ fn snapshot_bytes(image: &Image) -> Vec<u8> {
 
 #[test]
 fn a_repairs_snapshot_stays_whole_through_writes_and_power_cuts() {
-    let (mut disk, mut image, then) = with_snapshot(EXT4);
+    let (mut disk, mut image, original) = with_snapshot(EXT4);
     let mut random = StdRng::seed_from_u64(88);
+
     // The first cut comes before any change.
     for changes in 0..8 {
         for _ in 0..changes {
@@ -117,30 +118,34 @@ fn a_repairs_snapshot_stays_whole_through_writes_and_power_cuts() {
             }
             image.sync().unwrap();
         }
+
         (disk, image) = disk.after_power_cut();
-        assert!(snapshot_bytes(&image) == then, "after the cut that followed {changes} changes");
+        assert!(snapshot_bytes(&image) == original, "after the cut that followed {changes} changes");
     }
 }
 
 #[test]
 fn a_repairs_snapshot_that_shares_blocks_outlives_a_power_cut_too() {
-    let (disk, image, then) = with_snapshot(XFS);
+    let (disk, image, original) = with_snapshot(XFS);
     write(&image, 0, SIZE, 2);
     image.sync().unwrap();
+
     let (_disk, image) = disk.after_power_cut();
     assert_eq!(image.snapshots().all()[0].view().method, SnapshotMethod::Reflink);
-    assert!(snapshot_bytes(&image) == then);
+    assert!(snapshot_bytes(&image) == original);
 }
 
 #[test]
 fn a_repairs_snapshot_that_has_ended_does_not_return_with_a_power_cut() {
     for is_removed in [true, false] {
         let (disk, image, _) = with_snapshot(EXT4);
+
         if is_removed {
             image.snapshots().discard(&image.snapshots().get(&name()).unwrap()).unwrap();
         } else {
             fill_disk(&disk.dir(), 2 * MIB);
         }
+
         write(&image, 2 * MIB, 4096, 2);
         image.sync().unwrap();
         assert!(image.snapshots().get(&name()).is_err());
@@ -150,11 +155,12 @@ fn a_repairs_snapshot_that_has_ended_does_not_return_with_a_power_cut() {
 
 #[test]
 fn new_data_costs_a_repairs_snapshot_no_write() {
-    let (disk, image, then) = with_snapshot(EXT4);
+    let (disk, image, original) = with_snapshot(EXT4);
     let files = || ["map", "bytes"].map(|file| std::fs::read(disk.snapshot_dir().join(file)).unwrap());
     let before = files();
+
     write(&image, SIZE / 2, SIZE / 2, 2);
-    assert!(files() == before && snapshot_bytes(&image) == then);
+    assert!(files() == before && snapshot_bytes(&image) == original);
 }
 
 #[test]

@@ -6,7 +6,7 @@
 //! compared directly. `tests/machine/home.sh` tests the last step wherever it runs.
 
 use crate::home::Home;
-use crate::home::letters::{deliver, has_all};
+use crate::home::letters::{assert_has_letters, deliver};
 use std::fs::File;
 use std::io::Write;
 use std::os::unix::fs::{FileExt, PermissionsExt};
@@ -23,8 +23,8 @@ use thermidor_model::telemetry::ReplicaState;
 const MIB: u64 = 1 << 20;
 const SIZE: u64 = 64 * MIB;
 
-/// Pause between two letters of the writer, so that no fast disk fills the volume.
-const PAUSE: Duration = Duration::from_millis(3);
+/// The delay between two letters of the writer, so that no fast disk fills the volume.
+const WRITE_DELAY: Duration = Duration::from_millis(3);
 
 /// A writer that runs in the background until an error or the end.
 struct Writer {
@@ -34,19 +34,19 @@ struct Writer {
 }
 
 impl Writer {
-    fn go_on(mount: &Path, from: u32) -> Self {
+    fn resume(mount: &Path, from: u32) -> Self {
         let done = Arc::new(AtomicU32::new(from));
         let ended = Arc::<AtomicBool>::default();
-        let d = done.clone();
-        let e = ended.clone();
+        let thread_done = done.clone();
+        let thread_ended = ended.clone();
         let mount = mount.to_path_buf();
         let thread = std::thread::spawn(move || {
             for number in from.. {
-                if e.load(Ordering::SeqCst) || deliver(&mount, number..number + 1).is_err() {
+                if thread_ended.load(Ordering::SeqCst) || deliver(&mount, number..number + 1).is_err() {
                     return;
                 }
-                d.store(number + 1, Ordering::SeqCst);
-                std::thread::sleep(PAUSE);
+                thread_done.store(number + 1, Ordering::SeqCst);
+                std::thread::sleep(WRITE_DELAY);
             }
         });
         Self { done, ended, thread: Some(thread) }
@@ -56,7 +56,7 @@ impl Writer {
         self.done.load(Ordering::SeqCst)
     }
 
-    fn goes_on(&self, home: &Home, more: u32) {
+    fn wait_for_more(&self, home: &Home, more: u32) {
         let goal = self.done() + more;
         home.until("the writer goes on", || self.done() >= goal);
     }
@@ -94,20 +94,20 @@ fn used_mib(home: &Home, node: NodeId) -> u64 {
     home.status(node).used_bytes / MIB
 }
 
-/// Size of a file system, MiB.
+/// Returns the size of a file system in MiB.
 fn mib_of(mount: &Path) -> u64 {
     let found = rustix::fs::statvfs(mount).unwrap();
     found.f_blocks * found.f_frsize / MIB
 }
 
-/// Size of the device in an image, bytes.
+/// Returns the size of the device in an image, in bytes.
 fn device_bytes(home: &Home, node: NodeId) -> u64 {
-    std::fs::metadata(home.radiators[&node].places.image()).unwrap().len() - MIB
+    std::fs::metadata(home.radiators[&node].paths.image()).unwrap().len() - MIB
 }
 
 /// The loop device on an export.
 fn loop_of(home: &Home, node: NodeId) -> PathBuf {
-    let exported = home.radiators[&node].places.exported();
+    let exported = home.radiators[&node].paths.exported();
     thermidor_volume::loop_device::loops_of(&exported).unwrap().remove(0)
 }
 
@@ -126,18 +126,19 @@ fn may_resize() -> bool {
         .contains(rustix::thread::CapabilitySet::SYS_RESOURCE)
 }
 
-/// Whether the loop device on the primary has this size and the file system fills it, apart from what ext4 itself
-/// needs.
+/// Waits until the loop device on the primary has this size and the file system fills it, apart from what ext4
+/// itself needs. Without the right to resize, it waits for the error instead.
 fn until_grown(home: &Home, node: NodeId, mount: &Path, size_bytes: u64) {
     home.until("the loop device is longer", || {
         home.configure_all();
         loop_bytes(home, node) == size_bytes
     });
+
     if may_resize() {
         home.until("the file system is longer", || mib_of(mount) * MIB > size_bytes * 85 / 100);
     } else {
         home.until("it says why the file system is not longer", || {
-            home.status(node).growth_error.is_some_and(|words| words.contains("resize2fs"))
+            home.status(node).growth_error.is_some_and(|message| message.contains("resize2fs"))
         });
     }
 }
@@ -148,7 +149,7 @@ fn write_beyond(home: &Home, node: NodeId, mount: &Path, end_bytes: u64, mib: u6
         return fill(&mount.join("big"), mib);
     }
     // Writes to the file below the loop device, because a kernel may forbid writes to a mounted device.
-    let device = File::options().write(true).open(home.radiators[&node].places.exported()).unwrap();
+    let device = File::options().write(true).open(home.radiators[&node].paths.exported()).unwrap();
     for number in 0..mib {
         let mut bytes = vec![0; MIB as usize];
         blake3::Hasher::new().update(&number.to_le_bytes()).finalize_xof().fill(&mut bytes);
@@ -157,10 +158,14 @@ fn write_beyond(home: &Home, node: NodeId, mount: &Path, end_bytes: u64, mib: u6
     device.sync_all().unwrap();
 }
 
-/// Checks that this data is on a radiator.
-fn is_written_beyond(home: &Home, node: NodeId, end_bytes: u64, mib: u64) {
+/// Checks that a radiator has what `write_beyond` wrote to the device. Nothing is checked if that wrote a file.
+fn assert_written_beyond(home: &Home, node: NodeId, end_bytes: u64, mib: u64) {
     let device = home.device(node);
-    for number in (0..mib).filter(|_| !may_resize()) {
+    if may_resize() {
+        return;
+    }
+
+    for number in 0..mib {
         let mut bytes = vec![0; MIB as usize];
         blake3::Hasher::new().update(&number.to_le_bytes()).finalize_xof().fill(&mut bytes);
         let at = (end_bytes + number * MIB) as usize;
@@ -168,7 +173,7 @@ fn is_written_beyond(home: &Home, node: NodeId, end_bytes: u64, mib: u64) {
     }
 }
 
-/// A tool of that name that is found before the system's.
+/// Writes a shell script that replaces the system's tool of that name.
 fn tool(dir: &Path, name: &str, script: &str) {
     let path = dir.join(name);
     std::fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
@@ -176,12 +181,12 @@ fn tool(dir: &Path, name: &str, script: &str) {
 }
 
 /// Checks that after a planned detach every replica has the same data, without errors.
-fn all_alike(home: &Home) {
+fn assert_replicas_equal(home: &Home) {
     let nodes = home.nodes();
     let first = home.device(nodes[0]);
     for node in &nodes {
-        home.is_gone(*node);
-        home.is_clean(*node);
+        home.assert_device_gone(*node);
+        home.assert_clean(*node);
         assert!(first == home.device(*node), "radiator {node} differs\n{}", home.describe());
     }
 }
@@ -191,14 +196,17 @@ fn trimming_frees_deleted_blocks_on_every_radiator() {
     let home = Home::new(151, 2, 256 * MIB);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
+
     deliver(&mount, 0..1).unwrap();
     fill(&mount.join("big"), 100);
     for node in [1, 2] {
         home.until("the blocks are there", || used_mib(&home, node) >= 100);
     }
+
     std::fs::remove_file(mount.join("big")).unwrap();
     rustix::fs::syncfs(File::open(&mount).unwrap()).unwrap();
     assert!(used_mib(&home, 1) >= 100, "a deleted file alone gives nothing back");
+
     let trim = |node: NodeId| home.wait(home.radiators[&node].control.trim());
     let refused = trim(2).unwrap_err().to_string();
     assert!(refused.contains("not mounted here"), "{refused}");
@@ -207,28 +215,32 @@ fn trimming_frees_deleted_blocks_on_every_radiator() {
         home.until("the blocks are given back", || used_mib(&home, node) < 30);
     }
     eprintln!("used after the trim: {} and {} MiB", used_mib(&home, 1), used_mib(&home, 2));
-    has_all(&mount, 0..1);
+
+    assert_has_letters(&mount, 0..1);
     home.detach(1).unwrap();
-    all_alike(&home);
+    assert_replicas_equal(&home);
 }
 
 #[test]
 fn deleted_blocks_are_trimmed_periodically() {
     let mut home = Home::new(152, 1, 256 * MIB);
     home.quit(1);
-    home.trim_every_ms = 300;
+    home.trim_interval_ms = 300;
     home.start(1);
+
     let mount = home.attach(1).unwrap();
-    let mut writer = Writer::go_on(&mount, 0);
+    let mut writer = Writer::resume(&mount, 0);
     fill(&mount.join("big"), 100);
     assert!(used_mib(&home, 1) >= 100);
+
     std::fs::remove_file(mount.join("big")).unwrap();
     home.until("the blocks are given back", || used_mib(&home, 1) < 60);
-    writer.goes_on(&home, 5);
+
+    writer.wait_for_more(&home, 5);
     let letters = writer.end();
-    has_all(&mount, 0..letters);
+    assert_has_letters(&mount, 0..letters);
     home.detach(1).unwrap();
-    home.is_clean(1);
+    home.assert_clean(1);
 }
 
 #[test]
@@ -239,20 +251,23 @@ fn a_running_trim_does_not_block_detaching() {
     home.quit(1);
     home.tools = Some(tools.path().into());
     home.start(1);
+
     let mount = home.attach(1).unwrap();
     let control = home.radiators[&1].control.clone();
     let trimming = std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(control.trim())
     });
+
     home.until("it is being trimmed", || mount.join("begun").exists());
     let again = home.wait(home.radiators[&1].control.trim()).unwrap_err().to_string();
     assert!(again.contains("trimmed already"), "{again}");
+
     home.detach(1).unwrap();
     let ended = trimming.join().unwrap().unwrap_err().to_string();
     assert!(ended.contains("being detached"), "{ended}");
-    home.is_gone(1);
-    home.is_clean(1);
+    home.assert_device_gone(1);
+    home.assert_clean(1);
 }
 
 #[test]
@@ -260,10 +275,12 @@ fn a_volume_grows_during_writes_and_on_replicas_that_were_away() {
     let mut home = Home::new(154, 3, SIZE);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
-    let mut writer = Writer::go_on(&mount, 0);
-    writer.goes_on(&home, 10);
+    let mut writer = Writer::resume(&mount, 0);
+    writer.wait_for_more(&home, 10);
+
     home.kill(3);
     home.until_in_sync(&[1, 2]);
+
     let began = Instant::now();
     let set = home.record().set_version;
     home.grow(3 * SIZE);
@@ -271,29 +288,34 @@ fn a_volume_grows_during_writes_and_on_replicas_that_were_away() {
     eprintln!("{} MiB after {:?}, letter {}", mib_of(&mount), began.elapsed(), writer.done());
     assert_eq!(loop_bytes(&home, 1), 3 * SIZE);
     assert_eq!(home.record().set_version, set, "nobody is dropped for it");
-    writer.goes_on(&home, 10);
+
+    writer.wait_for_more(&home, 10);
     home.until_in_sync(&[1, 2]);
     assert_eq!(device_bytes(&home, 2), 3 * SIZE);
     assert_eq!(device_bytes(&home, 3), SIZE, "whoever is away knows nothing of it");
+
     home.start(3);
     home.until_in_sync(&[1, 2, 3]);
     assert_eq!(device_bytes(&home, 3), 3 * SIZE);
+
     // Beyond the old end, on every replica.
     write_beyond(&home, 1, &mount, SIZE + MIB, 100);
-    writer.goes_on(&home, 10);
+    writer.wait_for_more(&home, 10);
     let letters = writer.end();
+
     home.detach(1).unwrap();
-    all_alike(&home);
-    is_written_beyond(&home, 3, SIZE + MIB, 100);
+    assert_replicas_equal(&home);
+    assert_written_beyond(&home, 3, SIZE + MIB, 100);
     let mount = home.attach(3).unwrap();
-    has_all(&mount, 0..letters);
+    assert_has_letters(&mount, 0..letters);
     until_grown(&home, 3, &mount, 3 * SIZE);
 }
 
-/// Kills the volume process, which is the parent of its tool, at one step of growing.
+/// Returns folders of tools, each of which kills its parent, the volume process, at one step of growing.
 fn killers(dir: &Path) -> Vec<(&'static str, PathBuf)> {
     let losetup = "exec /usr/sbin/losetup \"$@\"";
     let resize = "/usr/sbin/resize2fs \"$@\"";
+
     let at = |what: &'static str, name: &str, script: String| {
         let tools = dir.join(what.replace(' ', "-"));
         std::fs::create_dir(&tools).unwrap();
@@ -316,6 +338,7 @@ fn interrupted_growing_is_finished_at_the_next_attach() {
     let mut home = Home::new(155, 2, SIZE);
     let mut letters = 0;
     let mut size = SIZE;
+
     for (round, (when, tools)) in killers(dir.path()).into_iter().enumerate() {
         let next = if round % 2 == 0 { 1 } else { 2 };
         home.quit(1);
@@ -323,7 +346,8 @@ fn interrupted_growing_is_finished_at_the_next_attach() {
         home.start(1);
         let mount = home.attach(1).unwrap();
         home.until_in_sync(&[1, 2]);
-        let mut writer = Writer::go_on(&mount, letters);
+
+        let mut writer = Writer::resume(&mount, letters);
         let is_killed = || {
             use rustix::process::{WaitId, WaitIdOptions, waitid};
             let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
@@ -331,6 +355,7 @@ fn interrupted_growing_is_finished_at_the_next_attach() {
         };
         // If root may not grow a file system, this step is still open and starts at once.
         home.until("the writer goes on", || writer.done() >= letters + 3 || is_killed());
+
         size += SIZE;
         home.grow(size);
         home.until("it is killed", is_killed);
@@ -339,14 +364,16 @@ fn interrupted_growing_is_finished_at_the_next_attach() {
         home.start(1);
         letters = writer.end();
         eprintln!("killed {when}: {letters} letters, radiator {next} goes on");
+
         let mount = home.attach(next).unwrap();
-        has_all(&mount, 0..letters);
+        assert_has_letters(&mount, 0..letters);
         until_grown(&home, next, &mount, size);
         home.until_in_sync(&[1, 2]);
         deliver(&mount, letters..letters + 1).unwrap();
         letters += 1;
+
         home.detach(next).unwrap();
-        all_alike(&home);
+        assert_replicas_equal(&home);
         assert_eq!([device_bytes(&home, 1), device_bytes(&home, 2)], [size, size]);
     }
 }
@@ -367,6 +394,7 @@ fn a_volume_grows_by_far_more_than_its_disks_have_free() {
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
     let set = home.record().set_version;
+
     for size in [1024 * MIB, 10_240 * MIB] {
         home.grow(size);
         until_grown(&home, 1, &mount, size);
@@ -382,26 +410,31 @@ fn a_replica_without_space_to_grow_is_reported_and_dropped() {
     let home = Home::on_disks(156, 2, SIZE, &[(2, 100)]);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
-    let mut writer = Writer::go_on(&mount, 0);
-    writer.goes_on(&home, 5);
+
+    let mut writer = Writer::resume(&mount, 0);
+    writer.wait_for_more(&home, 5);
     let letters = writer.end();
+
     leave_little_room(&home.disks[0]);
     home.grow(4 * SIZE);
     until_grown(&home, 1, &mount, 4 * SIZE);
     home.until_in_sync(&[1]);
-    let mut writer = Writer::go_on(&mount, letters);
-    let words = home.status(2).growth_error.unwrap();
-    assert!(words.contains("needs 33 MiB to grow") && words.contains("MiB left"), "{words}");
+
+    let mut writer = Writer::resume(&mount, letters);
+    let message = home.status(2).growth_error.unwrap();
+    assert!(message.contains("needs 33 MiB to grow") && message.contains("MiB left"), "{message}");
     assert!(!matches!(home.status(2).state, ReplicaState::Failed(_)), "it is a replica still");
-    writer.goes_on(&home, 5);
-    remount(home.radiators[&2].places.dir.parent().unwrap(), 1000);
+    writer.wait_for_more(&home, 5);
+
+    remount(home.radiators[&2].paths.dir.parent().unwrap(), 1000);
     home.until_in_sync(&[1, 2]);
     assert_eq!((home.status(2).growth_error, device_bytes(&home, 2)), (None, 4 * SIZE));
-    writer.goes_on(&home, 5);
+    writer.wait_for_more(&home, 5);
     let letters = writer.end();
+
     home.detach(1).unwrap();
-    all_alike(&home);
-    has_all(&home.attach(2).unwrap(), 0..letters);
+    assert_replicas_equal(&home);
+    assert_has_letters(&home.attach(2).unwrap(), 0..letters);
 }
 
 #[test]
@@ -409,22 +442,26 @@ fn an_active_without_space_keeps_its_size_until_there_is_some() {
     let home = Home::on_disks(157, 2, SIZE, &[(1, 100)]);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
+
     leave_little_room(&home.disks[0]);
     let was = mib_of(&mount);
     home.grow(4 * SIZE);
     home.until("it says so", || home.status(1).growth_error.is_some());
-    let words = home.status(1).growth_error.unwrap();
-    assert!(words.contains("needs 33 MiB to grow"), "{words}");
+    let message = home.status(1).growth_error.unwrap();
+    assert!(message.contains("needs 33 MiB to grow"), "{message}");
+
     deliver(&mount, 0..5).unwrap();
     assert_eq!((mib_of(&mount), device_bytes(&home, 1)), (was, SIZE));
     home.until_in_sync(&[1, 2]);
-    remount(home.radiators[&1].places.dir.parent().unwrap(), 1000);
+
+    remount(home.radiators[&1].paths.dir.parent().unwrap(), 1000);
     until_grown(&home, 1, &mount, 4 * SIZE);
-    let room = |words: String| words.contains("to grow and");
+    let room = |message: String| message.contains("to grow and");
     home.until("it says nothing of room any more", || !home.status(1).growth_error.is_some_and(room));
+
     home.until_in_sync(&[1, 2]);
     home.detach(1).unwrap();
-    all_alike(&home);
+    assert_replicas_equal(&home);
 }
 
 #[test]
@@ -434,12 +471,14 @@ fn an_empty_tebibyte_uses_a_few_mebibytes() {
     let mount = home.attach(1).unwrap();
     let attached = began.elapsed();
     deliver(&mount, 0..1).unwrap();
+
     let trimmed = home.wait(home.radiators[&1].control.trim()).unwrap();
     assert!(trimmed > 900 << 30, "{trimmed}");
     let used = used_mib(&home, 1);
     eprintln!("{} GiB: attached within {attached:?}, {used} MiB used", mib_of(&mount) >> 10);
     assert!(used < 64, "{used} MiB");
-    has_all(&mount, 0..1);
+
+    assert_has_letters(&mount, 0..1);
     home.detach(1).unwrap();
 }
 
@@ -451,6 +490,7 @@ fn when_a_volume_grows_snapshots_keep_their_size_and_scrubs_reach_the_new_end() 
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
     deliver(&mount, 0..20).unwrap();
+
     let check = || {
         let control = &home.radiators[&1].control;
         let pass = home.wait(control.check()).unwrap();
@@ -458,29 +498,35 @@ fn when_a_volume_grows_snapshots_keep_their_size_and_scrubs_reach_the_new_end() 
         home.until("the comparison ends", || now().pass > pass || now().pass == pass && !now().running);
         now()
     };
+
     // From now on every extent has a checksum.
     let record = check();
     assert!(record.replicas_match() && record.extents == 64, "{record:?}");
+
     let name = |text: &str| thermidor_model::SnapshotName::new(text).unwrap();
     for (node, text) in [(1, "active"), (2, "standby")] {
         home.wait(home.radiators[&node].control.take_snapshot(name(text))).unwrap();
     }
+
     home.grow(3 * SIZE);
     until_grown(&home, 1, &mount, 3 * SIZE);
     write_beyond(&home, 1, &mount, size, 80);
     std::fs::remove_file(mount.join("letter0")).unwrap();
+
     let record = check();
     assert!(
         record.replicas_match() && record.extents == 3 * SIZE / MIB && record.repaired_ever == 0,
         "{record:?}"
     );
+
     for (node, text) in [(1, "active"), (2, "standby")] {
         let control = &home.radiators[&node].control;
         let then = home.wait(control.mount_snapshot(name(text))).unwrap();
         assert!(mib_of(&then) * MIB < size && !then.join("big").exists(), "{} MiB", mib_of(&then));
-        has_all(&then, 0..20);
+        assert_has_letters(&then, 0..20);
         home.wait(control.unmount_snapshot(name(text))).unwrap();
     }
+
     home.detach(1).unwrap();
-    all_alike(&home);
+    assert_replicas_equal(&home);
 }

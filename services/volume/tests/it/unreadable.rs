@@ -3,7 +3,7 @@
 
 use crate::check::{check_failed, check_result};
 use crate::home::Home;
-use crate::home::letters::{self, has_all};
+use crate::home::letters::{self, assert_has_letters};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write;
@@ -37,7 +37,7 @@ fn run(program: &str, arguments: &[&std::ffi::OsStr]) {
 
 /// A disk with sectors that cannot be read until they are written: a file system on a loop device on the test's own
 /// file.
-struct Ageing {
+struct AgeingDisk {
     sectors: Arc<Sectors>,
     _served: Box<dyn std::any::Any>,
     root: tempfile::TempDir,
@@ -46,7 +46,7 @@ struct Ageing {
 struct Sectors {
     file: File,
     bad: Mutex<BTreeSet<u64>>,
-    /// Bad sectors refuse writes too.
+    /// Whether bad sectors refuse writes too.
     stuck: AtomicBool,
 }
 
@@ -94,7 +94,7 @@ impl Device for Sectors {
     }
 }
 
-impl Ageing {
+impl AgeingDisk {
     fn new() -> Self {
         let root = tempfile::tempdir().unwrap();
         let point = root.path().join("point");
@@ -102,6 +102,7 @@ impl Ageing {
         let file = root.path().join("sectors");
         let file = File::options().read(true).write(true).create_new(true).open(file).unwrap();
         file.set_len(256 * MIB).unwrap();
+
         let sectors = Arc::new(Sectors { file, bad: Mutex::default(), stuck: AtomicBool::new(false) });
         let _served = Box::new(fuse_export::serve(sectors.clone(), &point, "ageing").unwrap());
         let device = point.join(fuse_export::FILE);
@@ -124,14 +125,14 @@ impl Ageing {
     /// A child that another test is starting may have a file open for a moment.
     fn unmount(&self, disk: &Path) {
         let free = r#"umount -l "$0" && while [ -n "$(losetup -j "$1")" ]; do sleep 0.05; done"#;
-        let words = ["20", "sh", "-c", free].map(std::ffi::OsStr::new);
-        run("timeout", &[&words[..], &[disk.as_ref(), self.device().as_ref()]].concat());
+        let arguments = ["20", "sh", "-c", free].map(std::ffi::OsStr::new);
+        run("timeout", &[&arguments[..], &[disk.as_ref(), self.device().as_ref()]].concat());
     }
 
     /// Makes the sector under these bytes of a file unreadable, and drops it from all caches.
     fn lose(&self, bytes: &[u8], home: &Home, file: &Path) {
-        let places = &home.radiators[&1].places;
-        for cached in [file.to_path_buf(), places.exported(), places.image(), self.device()] {
+        let paths = &home.radiators[&1].paths;
+        for cached in [file.to_path_buf(), paths.exported(), paths.image(), self.device()] {
             let cached = File::open(cached).unwrap();
             cached.sync_all().unwrap();
             rustix::fs::fadvise(&cached, 0, None, rustix::fs::Advice::DontNeed).unwrap();
@@ -139,7 +140,7 @@ impl Ageing {
         self.spoil(bytes);
     }
 
-    /// The sector under these bytes can't be read or written any longer.
+    /// Makes the sector under these bytes refuse both reads and writes.
     fn refuse_writes_over(&self, bytes: &[u8]) {
         self.sectors.stuck.store(true, Ordering::Relaxed);
         self.spoil(bytes);
@@ -171,59 +172,68 @@ fn write_film(mount: &Path) -> std::path::PathBuf {
     path
 }
 
-/// In the middle of the film.
+/// The offset of the middle of the film.
 const MIDDLE: usize = 3 * MIB as usize / 2;
 
 /// Checks that one place of the film gives an error, and that this is reported to people.
-fn costs_one_place(home: &Home, film: &Path) {
+fn assert_one_place_unreadable(home: &Home, film: &Path) {
     rustix::fs::fadvise(File::open(film).unwrap(), 0, None, rustix::fs::Advice::DontNeed).unwrap();
     assert!(std::fs::read(film).is_err(), "it was read from a sector that can't be read");
+
     home.until("it is told", || home.status(1).scrub.is_some_and(|e| !e.open.is_empty()));
     let open = home.status(1).scrub.unwrap().open;
-    let words: Vec<_> =
+    let descriptions: Vec<_> =
         open.iter().map(|(extent, f)| f.describe(*extent, |node| format!("r{node}"))).collect();
-    println!("{words:?}");
-    assert!(words.len() == 1 && words[0].contains("can't be read on r1, and no other"), "{words:?}");
+    println!("{descriptions:?}");
+    assert!(
+        descriptions.len() == 1 && descriptions[0].contains("can't be read on r1, and no other"),
+        "{descriptions:?}"
+    );
     assert_eq!(home.status(1).state, ReplicaState::Active, "{}", home.describe());
 }
 
 #[test]
 fn an_unreadable_sector_of_the_last_copy_affects_one_file_and_the_rest_is_replicated() {
-    let ageing = Ageing::new();
+    let ageing = AgeingDisk::new();
     let mut home = Home::over(153, 2, SIZE, |node, _, disk| node == 1 && ageing.mount(disk));
     home.kill(2);
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1]);
     deliver(&mount, 0..5);
     let path = write_film(&mount);
+
     ageing.lose(&film()[MIDDLE..MIDDLE + 32], &home, &path);
-    costs_one_place(&home, &path);
-    has_all(&mount, 0..5);
+    assert_one_place_unreadable(&home, &path);
+    assert_has_letters(&mount, 0..5);
     deliver(&mount, 5..10);
 
     home.start(2);
     home.until_in_sync(&[1, 2]);
-    costs_one_place(&home, &path);
+    assert_one_place_unreadable(&home, &path);
     deliver(&mount, 10..15);
+
     home.detach(1).unwrap();
     let mount = home.attach(2).unwrap();
-    has_all(&mount, 0..15);
+    assert_has_letters(&mount, 0..15);
+
     let copied = std::fs::read(mount.join("film")).unwrap();
     let film = film();
     let lacking: Vec<usize> = (0..film.len()).filter(|at| copied[*at] != film[*at]).collect();
     assert!(lacking.len() <= SECTOR as usize, "{} bytes are lacking", lacking.len());
     assert!(lacking.iter().all(|at| copied[*at] == 0 && at.abs_diff(MIDDLE) < SECTOR as usize));
+
     home.detach(2).unwrap();
-    home.is_clean(2);
+    home.assert_clean(2);
 }
 
 #[test]
 fn a_returning_replica_keeps_data_that_the_last_copy_cannot_read() {
-    let ageing = Ageing::new();
+    let ageing = AgeingDisk::new();
     let mut home = Home::over(154, 2, SIZE, |node, _, disk| node == 1 && ageing.mount(disk));
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
     let path = write_film(&mount);
+
     home.kill(2);
     deliver(&mount, 0..5);
     home.until_in_sync(&[1]);
@@ -234,18 +244,22 @@ fn a_returning_replica_keeps_data_that_the_last_copy_cannot_read() {
     }
     file.sync_all().unwrap();
     drop(file);
+
     // Writes more than the primary keeps of its latest writes.
     let mut more = File::create(mount.join("more")).unwrap();
     more.write_all(&vec![7; 20 * MIB as usize]).unwrap();
     more.sync_all().unwrap();
     drop(more);
+
     ageing.lose(&film()[MIDDLE..MIDDLE + 32], &home, &path);
-    costs_one_place(&home, &path);
+    assert_one_place_unreadable(&home, &path);
+
     home.start(2);
     home.until_in_sync(&[1, 2]);
     home.detach(1).unwrap();
     let mount = home.attach(2).unwrap();
-    has_all(&mount, 0..5);
+    assert_has_letters(&mount, 0..5);
+
     let mut film = film();
     for at in [MIDDLE - 9 * SECTOR as usize, MIDDLE + 9 * SECTOR as usize] {
         film[at..at + 13].copy_from_slice(b"a later scene");
@@ -260,36 +274,41 @@ fn a_restart_checks_a_failed_image_and_uses_it_if_no_other_replica_has_the_data(
     home.until_in_sync(&[1, 2]);
     deliver(&mount, 0..5);
     home.detach(1).unwrap();
+
     home.kill(1);
     let image =
-        Image::open(&home.radiators[&1].places.image(), &crate::home::volume(), home.record().replicas[&1]);
+        Image::open(&home.radiators[&1].paths.image(), &crate::home::volume(), home.record().replicas[&1]);
     let give_up = |header: &mut Header| {
         header.image.failed = true;
         header.error = "the disk failed: Input/output error".into();
     };
     image.unwrap().update(give_up).unwrap();
+
     home.launch(1);
     let refused = home.configure(1).unwrap_err().to_string();
     assert!(refused.contains("marked as failed"), "radiator 2 has the data: {refused}");
+
     assert!(matches!(home.drop_from_set(2), Outcome::Set(_)));
     home.kill(1);
     home.launch(1);
     assert!(home.configure(1).is_err(), "it was opened unchecked");
     let found = check_result(&home, 1);
     assert!(found.stage == CheckStage::Used && found.done > 0, "{found:?}");
+
     let mount = home.attach(1).unwrap();
-    has_all(&mount, 0..5);
+    assert_has_letters(&mount, 0..5);
     deliver(&mount, 5..8);
 }
 
 #[test]
 fn the_last_copy_with_lost_parts_is_used_again_only_if_a_person_accepts_the_loss() {
-    let ageing = Ageing::new();
+    let ageing = AgeingDisk::new();
     let mut home = Home::over(181, 1, SIZE, |_, _, disk| ageing.mount(disk));
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1]);
     deliver(&mount, 0..5);
     let path = write_film(&mount);
+
     ageing.lose(&film()[MIDDLE..MIDDLE + 32], &home, &path);
     ageing.sectors.stuck.store(true, Ordering::Relaxed);
     // Whole blocks, so that nothing has to be read first.
@@ -298,9 +317,10 @@ fn the_last_copy_with_lost_parts_is_used_again_only_if_a_person_accepts_the_loss
     let cut = file.write_all_at(&scene, MIDDLE as u64 - 2 * SECTOR).and_then(|()| file.sync_all());
     assert!(cut.is_err(), "acknowledged what its disk refused");
     drop(file);
+
     home.until("the device is taken away", || home.status(1).state != ReplicaState::Active);
-    let words = home.failure_text(1);
-    assert!(words.contains("`thermidor volume check mail`"), "{words}");
+    let failure = home.failure_text(1);
+    assert!(failure.contains("`thermidor volume check mail`"), "{failure}");
 
     let found = check_failed(&home, 1, false);
     assert_eq!(found.stage, CheckStage::Lossy, "{found:?}\n{}", home.describe());
@@ -319,8 +339,8 @@ fn the_last_copy_with_lost_parts_is_used_again_only_if_a_person_accepts_the_loss
     assert_eq!(accepted.stage, CheckStage::Used, "{accepted:?}\n{}", home.describe());
     assert_eq!(accepted.lost, found.lost);
     let mount = home.attach(1).unwrap();
-    has_all(&mount, 0..5);
-    costs_one_place(&home, &mount.join("film"));
+    assert_has_letters(&mount, 0..5);
+    assert_one_place_unreadable(&home, &mount.join("film"));
     deliver(&mount, 5..8);
 }
 
@@ -328,14 +348,15 @@ fn the_last_copy_with_lost_parts_is_used_again_only_if_a_person_accepts_the_loss
 const PLACE: Op = Op { kind: OpKind::Write, offset: MIB, len: SECTOR };
 
 /// Gives `check` an image that has the beginning of the film at [`PLACE`], its folder, and the disk under it.
-fn with_an_image(check: impl FnOnce(Image, &Path, &Ageing)) {
-    let ageing = Ageing::new();
+fn with_an_image(check: impl FnOnce(Image, &Path, &AgeingDisk)) {
+    let ageing = AgeingDisk::new();
     let disk = tempfile::tempdir().unwrap();
     ageing.mount(disk.path());
     let image =
         Image::create(&disk.path().join("image"), &crate::home::volume(), ReplicaId(1), 8 * MIB).unwrap();
     image.store(&PLACE, &film()[..SECTOR as usize]).unwrap();
     image.sync().unwrap();
+
     let checked = catch_unwind(AssertUnwindSafe(|| check(image, disk.path(), &ageing)));
     ageing.unmount(disk.path());
     checked.unwrap();
@@ -357,6 +378,7 @@ fn the_next_process_does_not_read_what_the_disk_has_refused() {
         image.store(&PLACE, &[7; SECTOR as usize]).unwrap();
         ageing.refuse_writes_over(&film()[..32]);
         assert!(image.sync().is_err(), "the disk has taken the write");
+
         drop(image);
         ageing.sectors.bad.lock().unwrap().clear();
         let image = Image::open(&dir.join("image"), &crate::home::volume(), ReplicaId(1)).unwrap();
@@ -371,15 +393,19 @@ fn a_snapshot_whose_data_the_disk_has_refused_is_given_up() {
     with_an_image(|image, dir, ageing| {
         let snapshot =
             image.snapshots().begin(&SnapshotName::new("backup").unwrap(), &image.origin(dir)).unwrap();
+
         // So the sector is known in which the snapshot will keep the film.
         let kept = File::options().write(true).open(snapshot.dir().join("bytes")).unwrap();
         kept.write_all_at(&[9; SECTOR as usize], PLACE.offset).unwrap();
         kept.sync_all().unwrap();
+
         image.store(&PLACE, &[7; SECTOR as usize]).unwrap();
         ageing.refuse_writes_over(&[9; 32]);
         assert!(kept.sync_data().is_err(), "the disk has taken the write");
+
         ageing.sectors.bad.lock().unwrap().clear();
         rustix::fs::fadvise(&kept, 0, None, rustix::fs::Advice::DontNeed).unwrap();
+
         for _ in 0..2 {
             let refused = snapshot.read(&mut [0; 32], PLACE.offset).unwrap_err().to_string();
             assert!(refused.contains("the disk has refused its data"), "{refused}");
@@ -389,7 +415,7 @@ fn a_snapshot_whose_data_the_disk_has_refused_is_given_up() {
 
 #[test]
 fn a_returning_replica_survives_a_bad_sector_in_an_extent_that_it_has_missed() {
-    let ageing = Ageing::new();
+    let ageing = AgeingDisk::new();
     let mut home = Home::over(219, 2, SIZE, |node, _, disk| node == 2 && ageing.mount(disk));
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
@@ -403,7 +429,7 @@ fn a_returning_replica_survives_a_bad_sector_in_an_extent_that_it_has_missed() {
     file.write_all_at(&vec![7; 20 * MIB as usize], 3 * MIB).unwrap();
     file.sync_all().unwrap();
     drop(file);
-    File::open(home.radiators[&2].places.image()).unwrap().sync_all().unwrap();
+    File::open(home.radiators[&2].paths.image()).unwrap().sync_all().unwrap();
     ageing.spoil(&film()[MIDDLE..MIDDLE + 32]);
 
     home.start(2);
@@ -436,7 +462,7 @@ fn a_repairs_snapshot_loses_only_the_bad_sector_that_a_write_heals() {
 
 #[test]
 fn a_repair_of_an_unreadable_folder_has_a_snapshot() {
-    let ageing = Ageing::new();
+    let ageing = AgeingDisk::new();
     // From this size on a block of ext4 is a whole sector, so that writing it heals the sector.
     let home = Home::over(160, 1, 512 * MIB, |_, _, disk| ageing.mount(disk));
     let mount = home.attach(1).unwrap();
@@ -445,7 +471,7 @@ fn a_repair_of_an_unreadable_folder_has_a_snapshot() {
     deliver(&folder, 0..3);
     home.detach(1).unwrap();
 
-    let image = home.radiators[&1].places.image();
+    let image = home.radiators[&1].paths.image();
     let file_system = format!("{}?offset={MIB}", image.display());
     let mapped = Process::new("debugfs").args(["-R", "bmap /inbox 0", &file_system]).output().unwrap();
     let block: u64 = String::from_utf8(mapped.stdout).unwrap().trim().parse().unwrap();
@@ -462,5 +488,5 @@ fn a_repair_of_an_unreadable_folder_has_a_snapshot() {
     let health = home.status(1).health;
     assert_eq!((&health.damage, health.snapshots.len()), (&None, 1), "{health:?}");
     home.detach(1).unwrap();
-    home.is_clean(1);
+    home.assert_clean(1);
 }

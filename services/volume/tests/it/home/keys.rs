@@ -19,10 +19,12 @@ pub fn link(root: &Path, node: NodeId) -> PeerTls {
     let mut roots = RootCertStore::empty();
     roots.add(std::fs::read(root.join("ca.crt")).unwrap().into()).unwrap();
     let roots = Arc::new(roots);
+
     let key = || -> PrivateKeyDer<'static> {
         PrivatePkcs8KeyDer::from(std::fs::read(root.join(format!("{node}.key"))).unwrap()).into()
     };
     let chain = || vec![certificate(root, node)];
+
     let verifier =
         WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build().unwrap();
     let server = ServerConfig::builder_with_provider(provider.clone())
@@ -31,12 +33,14 @@ pub fn link(root: &Path, node: NodeId) -> PeerTls {
         .with_client_cert_verifier(verifier)
         .with_single_cert(chain(), key())
         .unwrap();
+
     let client = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_root_certificates(roots)
         .with_client_auth_cert(chain(), key())
         .unwrap();
+
     let known: Vec<_> = (1..=5).filter(|n| root.join(format!("{n}.crt")).exists()).collect();
     let known: Vec<_> = known.into_iter().map(|n| (n, certificate(root, n))).collect();
     PeerTls {
@@ -52,7 +56,7 @@ pub fn link(root: &Path, node: NodeId) -> PeerTls {
                 let file = refusal(&root, node, from.unwrap());
                 Box::pin(async move {
                     while !file.exists() {
-                        // Seldom, because a test counts how often an idle process wakes.
+                        // The poll is rare, because a test counts how often an idle process wakes.
                         tokio::time::sleep(Duration::from_millis(500)).await;
                     }
                 })
@@ -74,6 +78,7 @@ pub fn issue(root: &Path, nodes: &[NodeId]) {
     authority.distinguished_name.push(DnType::CommonName, "test home");
     std::fs::write(root.join("ca.crt"), authority.clone().self_signed(&key).unwrap().der()).unwrap();
     let issuer = Issuer::new(authority, key);
+
     for node in nodes {
         let key = KeyPair::generate().unwrap();
         let mut leaf = CertificateParams::new(vec!["radiator.test".to_string()]).unwrap();

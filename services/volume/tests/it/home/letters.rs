@@ -30,7 +30,7 @@ pub fn deliver(mount: &Path, letters: std::ops::Range<u32>) -> io::Result<()> {
     Ok(())
 }
 
-pub fn has_all(mount: &Path, letters: std::ops::Range<u32>) {
+pub fn assert_has_letters(mount: &Path, letters: std::ops::Range<u32>) {
     for number in letters {
         let found = read(&mount.join(format!("letter{number}"))).unwrap();
         assert_eq!(found, text(number), "letter {number}");

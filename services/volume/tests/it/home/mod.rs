@@ -6,7 +6,7 @@ pub mod letters;
 pub mod process;
 
 use keys::{issue, refusal};
-use process::{Orders, ROLE, again};
+use process::{ProcessOptions, ROLE, again};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::future::Future;
@@ -33,7 +33,8 @@ use tokio::task::JoinHandle;
 /// Tests run side by side, so each home has a port of its own from here on, below those that clients get.
 const FIRST_PORT: u16 = 27_000;
 static HOMES: AtomicU32 = AtomicU32::new(0);
-pub const PATIENCE: Duration = Duration::from_secs(60);
+
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 /// Most tests assume that a running replica stays in sync, and a busy machine stalls one for longer than a home waits.
 const REPLICA_TIMEOUT_MS: u64 = 4_000;
 
@@ -65,9 +66,9 @@ impl Raft {
                 if stream.read_line(&mut line).await.is_ok()
                     && let Ok(command) = serde_json::from_str::<Command>(&line)
                 {
-                    let mut answer = serde_json::to_vec(&raft.apply(command)).unwrap();
-                    answer.push(b'\n');
-                    drop(stream.write_all(&answer).await);
+                    let mut response = serde_json::to_vec(&raft.apply(command)).unwrap();
+                    response.push(b'\n');
+                    drop(stream.write_all(&response).await);
                 }
             });
         }
@@ -77,7 +78,7 @@ impl Raft {
 pub struct Radiator {
     pub node: NodeId,
     pub ip: IpAddr,
-    pub places: VolumePaths,
+    pub paths: VolumePaths,
     pub control: VolumeControl,
     page: LeasePage,
     child: Option<Child>,
@@ -90,12 +91,12 @@ pub struct Home {
     pub radiators: BTreeMap<NodeId, Radiator>,
     runtime: tokio::runtime::Runtime,
     replica_timeout_ms: u64,
-    /// Used by processes that are started from now on.
+    /// The scrub's pace for processes that are started from now on.
     pub pace_ms: Option<(u64, u64)>,
     /// The address at which others reach a radiator, if it is not its own.
     pub reached_by: BTreeMap<NodeId, IpAddr>,
-    /// Used by processes that are started from now on.
-    pub trim_every_ms: u64,
+    /// The trim interval for processes that are started from now on.
+    pub trim_interval_ms: u64,
     /// Tools that processes started from now on find before the system's.
     pub tools: Option<PathBuf>,
 }
@@ -111,18 +112,39 @@ fn small_disks(small: &[(NodeId, u64)]) -> impl Fn(NodeId, &Path, &Path) -> bool
     }
 }
 
+/// Returns the record of a new volume without replicas, on a port of its own.
+fn new_record(replicas: u64, size_bytes: u64) -> Volume {
+    let service = ServiceName::new("mail").unwrap();
+    Volume {
+        service,
+        driver: Default::default(),
+        size_bytes,
+        replicas_wanted: replicas as u32,
+        durability: 1,
+        on_degraded: OnDegraded::Continue,
+        port: FIRST_PORT + ((std::process::id() + HOMES.fetch_add(1, Ordering::Relaxed)) % 4000) as u16,
+        epoch: 0,
+        active: None,
+        replicas: BTreeMap::new(),
+        in_sync: Default::default(),
+        set_version: 0,
+        passed_over: Default::default(),
+        settled: Default::default(),
+    }
+}
+
 impl Home {
     /// `subnet` separates the tests: 127.0.subnet.node.
     pub fn new(subnet: u8, replicas: u64, size_bytes: u64) -> Self {
         Self::on_disks(subnet, replicas, size_bytes, &[])
     }
 
-    /// Does the same with a small disk of this many MiB for these radiators.
+    /// Like [`Self::new`], with a small disk of this many MiB for these radiators.
     pub fn on_disks(subnet: u8, replicas: u64, size_bytes: u64, small: &[(NodeId, u64)]) -> Self {
         Self::at_pace(subnet, replicas, size_bytes, small, None)
     }
 
-    /// Does the same with another pace for the search for bit rot.
+    /// Like [`Self::on_disks`], with another pace for the scrub.
     pub fn at_pace(
         subnet: u8,
         replicas: u64,
@@ -130,7 +152,7 @@ impl Home {
         small: &[(NodeId, u64)],
         pace_ms: Option<(u64, u64)>,
     ) -> Self {
-        Self::made(subnet, replicas, size_bytes, pace_ms, REPLICA_TIMEOUT_MS, small_disks(small))
+        Self::create_with(subnet, replicas, size_bytes, pace_ms, REPLICA_TIMEOUT_MS, small_disks(small))
     }
 
     /// `mount` mounts a radiator's disk, or returns false; it also gets the test's folder.
@@ -140,16 +162,16 @@ impl Home {
         size_bytes: u64,
         mount: impl Fn(NodeId, &Path, &Path) -> bool,
     ) -> Self {
-        Self::made(subnet, replicas, size_bytes, None, REPLICA_TIMEOUT_MS, mount)
+        Self::create_with(subnet, replicas, size_bytes, None, REPLICA_TIMEOUT_MS, mount)
     }
 
-    /// With the time-out and the pings of a real home. A replica can leave the in-sync set at any moment.
+    /// Creates a home with the timeout and the pings of a real one. A replica can leave the in-sync set at any moment.
     pub fn with_real_timeout(subnet: u8, replicas: u64, size_bytes: u64, small: &[(NodeId, u64)]) -> Self {
         let timeout_ms = thermidor_replication::Limits::default().replica_timeout_ms;
-        Self::made(subnet, replicas, size_bytes, None, timeout_ms, small_disks(small))
+        Self::create_with(subnet, replicas, size_bytes, None, timeout_ms, small_disks(small))
     }
 
-    fn made(
+    fn create_with(
         subnet: u8,
         replicas: u64,
         size_bytes: u64,
@@ -160,25 +182,10 @@ impl Home {
         let root = tempfile::Builder::new().prefix("thv").tempdir().unwrap();
         let nodes: Vec<NodeId> = (1..=replicas).collect();
         issue(root.path(), &nodes);
+
         let mut state = State::default();
-        let service = ServiceName::new("mail").unwrap();
-        let record = Volume {
-            service,
-            driver: Default::default(),
-            size_bytes,
-            replicas_wanted: replicas as u32,
-            durability: 1,
-            on_degraded: OnDegraded::Continue,
-            port: FIRST_PORT + ((std::process::id() + HOMES.fetch_add(1, Ordering::Relaxed)) % 4000) as u16,
-            epoch: 0,
-            active: None,
-            replicas: BTreeMap::new(),
-            in_sync: Default::default(),
-            set_version: 0,
-            passed_over: Default::default(),
-            settled: Default::default(),
-        };
-        state.volumes.insert(volume(), record);
+        state.volumes.insert(volume(), new_record(replicas, size_bytes));
+
         let mut radiators = BTreeMap::new();
         for node in nodes {
             let ip = IpAddr::V4(Ipv4Addr::new(127, 0, subnet, node as u8));
@@ -188,10 +195,11 @@ impl Home {
             let dir = root.path().join(node.to_string());
             std::fs::create_dir_all(dir.join("volumes")).unwrap();
             let page = LeasePage::create(&dir.join("leases")).unwrap();
-            let places = VolumePaths { dir: dir.join("volumes/mail") };
+            let paths = VolumePaths { dir: dir.join("volumes/mail") };
             let control = VolumeControl::new(&dir, volume());
-            radiators.insert(node, Radiator { node, ip, places, control, page, child: None });
+            radiators.insert(node, Radiator { node, ip, paths, control, page, child: None });
         }
+
         let raft = Arc::new(Raft { state: Mutex::new(state) });
         for node in radiators.keys().copied() {
             let set_was = raft.volume().set_version;
@@ -199,6 +207,7 @@ impl Home {
             let added = raft.apply(Command::AddReplica { volume: volume(), set_was, node, id });
             assert!(matches!(added, Outcome::Set(_)), "{added:?}");
         }
+
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.unwrap();
         let listener = {
@@ -206,6 +215,7 @@ impl Home {
             UnixListener::bind(root.path().join("raft.sock")).unwrap()
         };
         runtime.spawn(raft.clone().serve(listener));
+
         let mut home = Self {
             root,
             raft,
@@ -215,15 +225,17 @@ impl Home {
             disks: vec![],
             pace_ms,
             reached_by: BTreeMap::new(),
-            trim_every_ms: 86_400_000,
+            trim_interval_ms: 86_400_000,
             tools: None,
         };
+
         for node in home.nodes() {
             let disk = home.root.path().join(node.to_string()).join("volumes");
             if mount(node, home.root.path(), &disk) {
                 home.disks.push(disk);
             }
         }
+
         for node in home.nodes() {
             home.start(node);
         }
@@ -261,15 +273,16 @@ impl Home {
 
     /// The command of a radiator's volume process.
     pub fn command(&self, node: NodeId) -> Vec<OsString> {
-        let orders = Orders {
+        let process_options = ProcessOptions {
             node,
             root: self.root.path().to_path_buf(),
             listen: self.radiators[&node].ip,
             replica_timeout_ms: self.replica_timeout_ms,
             pace_ms: self.pace_ms,
-            trim_every_ms: self.trim_every_ms,
+            trim_interval_ms: self.trim_interval_ms,
         };
-        let role = format!("{ROLE}={}", serde_json::to_string(&orders).unwrap());
+
+        let role = format!("{ROLE}={}", serde_json::to_string(&process_options).unwrap());
         let path = std::env::var("PATH").unwrap();
         let path = self.tools.as_ref().map(|tools| format!("PATH={}:{path}", tools.display()));
         ["env".to_string(), role]
@@ -312,12 +325,13 @@ impl Home {
         self.wait(attaching).unwrap()
     }
 
-    /// Does the same without waiting for the attach; returns the epoch.
+    /// Like [`Self::attach`], but returns the task of the attach and the epoch without waiting.
     pub fn begin_to_attach(
         &self,
         node: NodeId,
     ) -> Result<(JoinHandle<Result<PathBuf, ControlError>>, u64), ControlError> {
         assert!(self.record().in_sync.contains(&node), "{node} is not in sync");
+
         let epoch = {
             let mut state = self.raft.state.lock().unwrap();
             let record = state.volumes.get_mut(&volume()).unwrap();
@@ -325,12 +339,14 @@ impl Home {
             record.active = Some(node);
             record.epoch
         };
+
         for other in self.radiators.values().filter(|r| r.node != node) {
             other.page.set("mail", PageLease { epoch: 0, until_ns: 0 }).unwrap();
         }
         self.grant(node, epoch);
         self.configure_all();
         self.configure(node)?;
+
         let control = self.radiators[&node].control.clone();
         let attaching = self.runtime.spawn(async move { control.attach(epoch, epoch).await });
         Ok((attaching, epoch))
@@ -388,7 +404,7 @@ impl Home {
 
     pub fn failure_text(&self, node: NodeId) -> String {
         match self.status(node).state {
-            ReplicaState::Failed(words) => words,
+            ReplicaState::Failed(reason) => reason,
             other => panic!("radiator {node} has not failed: {other:?}"),
         }
     }
@@ -414,11 +430,11 @@ impl Home {
         assert!(status.success(), "{status}");
     }
 
-    /// Waits until a condition is true, with a time limit. Meanwhile it sends the record regularly, as the daemon does.
-    pub fn until(&self, what: &str, mut true_now: impl FnMut() -> bool) {
+    /// Waits until a condition is true, and panics after `TIMEOUT`.
+    pub fn until(&self, what: &str, mut condition: impl FnMut() -> bool) {
         let since = Instant::now();
-        while !true_now() {
-            assert!(since.elapsed() < PATIENCE, "never came true: {what}\n{}", self.describe());
+        while !condition() {
+            assert!(since.elapsed() < TIMEOUT, "never came true: {what}\n{}", self.describe());
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -442,12 +458,12 @@ impl Home {
 
     /// Reads the device's bytes from a radiator's image.
     pub fn device(&self, node: NodeId) -> Vec<u8> {
-        let bytes = std::fs::read(self.radiators[&node].places.image()).unwrap();
+        let bytes = std::fs::read(self.radiators[&node].paths.image()).unwrap();
         bytes[1 << 20..].to_vec()
     }
 
     /// Checks that the file system in an image has no errors.
-    pub fn is_clean(&self, node: NodeId) {
+    pub fn assert_clean(&self, node: NodeId) {
         let file = self.root.path().join(format!("{node}.check"));
         std::fs::write(&file, self.device(node)).unwrap();
         let done = Process::new("e2fsck").arg("-fn").arg(&file).output().unwrap();
@@ -456,15 +472,15 @@ impl Home {
     }
 
     /// Checks that nothing of a radiator's device is left in the kernel.
-    pub fn is_gone(&self, node: NodeId) {
-        let places = &self.radiators[&node].places;
-        assert_eq!(loops_of(&places.exported()).unwrap(), Vec::<PathBuf>::new());
-        let left: Vec<_> = mountinfo::all()
+    pub fn assert_device_gone(&self, node: NodeId) {
+        let paths = &self.radiators[&node].paths;
+        assert_eq!(loops_of(&paths.exported()).unwrap(), Vec::<PathBuf>::new());
+        let remaining: Vec<_> = mountinfo::all()
             .unwrap()
             .into_iter()
-            .filter(|m| m.point == places.fuse() || m.point == places.mount())
+            .filter(|m| m.point == paths.fuse() || m.point == paths.mount())
             .collect();
-        assert!(left.is_empty(), "{left:?}");
+        assert!(remaining.is_empty(), "{remaining:?}");
     }
 
     /// The last lines of the processes' logs.
@@ -484,22 +500,25 @@ impl Drop for Home {
         if std::thread::panicking() {
             eprintln!("{}", self.describe());
         }
+
         for radiator in self.radiators.values() {
             if radiator.child.is_none() {
                 // Processes that this test did not start; usually there are none.
                 drop(self.wait(radiator.control.quit()));
             }
         }
+
         for radiator in self.radiators.values_mut() {
             if let Some(mut child) = radiator.child.take() {
                 drop(child.kill());
                 drop(child.wait());
             }
-            let cleaned = radiator.places.unprotect();
+            let cleaned = radiator.paths.unprotect();
             if let Err(e) = cleaned {
                 eprintln!("radiator {} left something: {e:?}", radiator.node);
             }
         }
+
         if let Err(e) = memory_cgroup::remove_empty_groups() {
             eprintln!("control groups are left: {e}");
         }

@@ -18,7 +18,7 @@ fn journalled_disk(root: &Path, disk: &Path) -> bool {
     true
 }
 
-/// How often the disk that is mounted there was flushed.
+/// Returns how often the disk that is mounted at `disk` was flushed.
 fn flushes(disk: &Path) -> u64 {
     const FLUSHES_FIELD: usize = 15;
     let device = disk.metadata().unwrap().dev();
@@ -30,11 +30,13 @@ fn flushes(disk: &Path) -> u64 {
 fn flushes_for(home: &Home, mount: &Path, files: u64, mib: u64) -> u64 {
     let block = vec![7; MIB as usize];
     let before = flushes(&home.disks[0]);
+
     for number in 0..files {
         let mut file = File::create(mount.join(format!("{number} of {files} with {mib}"))).unwrap();
         (0..mib).for_each(|_| file.write_all(&block).unwrap());
         file.sync_all().unwrap();
     }
+
     let taken = flushes(&home.disks[0]) - before;
     println!("{files} files of {mib} MiB: {taken} flushes");
     taken

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use thermidor_model::telemetry::ReplicaState;
 use thermidor_volume::control::{AWAIT_TIMEOUT, Connection, VolumeControl};
 
-/// How often each thread of a process has gone to sleep.
+/// Returns how often each thread of a process has gone to sleep.
 fn sleeps(pid: rustix::process::Pid) -> BTreeMap<PathBuf, u64> {
     let of = |thread: PathBuf| {
         // The thread may have ended meanwhile.
@@ -28,9 +28,11 @@ fn an_idle_volume_sleeps_and_a_secondary_still_reports_the_loss_of_its_primary()
     let home = Home::with_real_timeout(123, 2, SIZE, &[]);
     home.attach(1).unwrap();
     home.until_in_sync(&[1, 2]);
-    // The first pass of the search for bit rot is slow. One that is asked for replaces it.
+
+    // The scrub's first pass is slow. A requested pass replaces it.
     let pass = home.wait(home.radiators[&1].control.check()).unwrap();
     home.until("the pass has ended", || home.status(1).scrub.is_some_and(|s| s.pass >= pass && !s.running));
+
     let control = &home.radiators[&2].control;
     // A new file system still writes now and then.
     for (node, most_per_s) in [(1, 15.0), (2, 9.0)] {
@@ -45,6 +47,7 @@ fn an_idle_volume_sleeps_and_a_secondary_still_reports_the_loss_of_its_primary()
                 )
                 .await
             });
+
             let after = sleeps(home.pid(node));
             let woken: u64 =
                 after.iter().map(|(thread, count)| count - before.get(thread).unwrap_or(&0)).sum();
@@ -53,14 +56,17 @@ fn an_idle_volume_sleeps_and_a_secondary_still_reports_the_loss_of_its_primary()
             waited.is_err() && seen.state == ReplicaState::Following && per_s <= most_per_s
         });
     }
+
     let seen = home.status(2);
     home.wait(async {
         let mut connection = Connection::default();
         let first = control.wait_for_change(&seen, &mut connection).await.unwrap();
-        // This one could not connect again.
+        // This client could not connect, so it must use the open connection.
         let astray = VolumeControl::new(Path::new("/nonexistent"), "box".parse().unwrap());
         assert_eq!(astray.wait_for_change(&first, &mut connection).await.unwrap().pid, seen.pid);
     });
+
+    // The secondary reports the loss of its primary at once.
     home.until("it follows", || home.status(2).state == ReplicaState::Following);
     let seen = home.status(2);
     let mut connection = Connection::default();
@@ -68,6 +74,7 @@ fn an_idle_volume_sleeps_and_a_secondary_still_reports_the_loss_of_its_primary()
         tokio::time::sleep(Duration::from_millis(100)).await;
         home.signal(1, Signal::KILL);
     };
+
     let began = Instant::now();
     let (changed, ()) =
         home.wait(async { tokio::join!(control.wait_for_change(&seen, &mut connection), kill) });

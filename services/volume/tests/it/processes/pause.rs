@@ -2,7 +2,7 @@
 
 use super::SIZE;
 use crate::home::Home;
-use crate::home::letters::{deliver, has_all};
+use crate::home::letters::{assert_has_letters, deliver};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -11,12 +11,12 @@ use std::thread::{JoinHandle, sleep, spawn};
 use std::time::Duration;
 use thermidor_model::telemetry::ReplicaState;
 
-/// Longer than the watchdog bears a lease that has ended.
+/// A pause that is longer than the watchdog tolerates a lease that has ended.
 const PAUSE: Duration = Duration::from_secs(4);
 
 /// Pauses radiator 1, and returns a write and a read that have waited for the whole pause.
 fn hold_requests(home: &Home, mount: &Path) -> [JoinHandle<io::Result<()>>; 2] {
-    let device = File::open(home.radiators[&1].places.exported()).unwrap();
+    let device = File::open(home.radiators[&1].paths.exported()).unwrap();
     home.pause_lease(1);
     let mount = mount.to_owned();
     let requests = [
@@ -46,7 +46,7 @@ fn requests_wait_during_a_pause_and_succeed_when_the_lease_is_renewed() {
     home.grant(1, before.epoch);
 
     requests.into_iter().for_each(|request| request.join().unwrap().unwrap());
-    has_all(&mount, 0..4);
+    assert_has_letters(&mount, 0..4);
     assert_eq!(home.record(), before);
 }
 
@@ -61,6 +61,6 @@ fn requests_that_wait_in_a_pause_fail_when_the_lease_ends() {
 
     assert_eq!(requests.map(|request| request.join().unwrap().is_err()), [true, true]);
     home.until("the device is taken away", || home.status(1).state != ReplicaState::Active);
-    home.is_gone(1);
-    has_all(&home.attach(1).unwrap(), 0..3);
+    home.assert_device_gone(1);
+    assert_has_letters(&home.attach(1).unwrap(), 0..3);
 }

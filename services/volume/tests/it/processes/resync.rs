@@ -1,6 +1,6 @@
 //! A replica that was away resyncs with the dirty-extent map: only the changes since then are copied.
 
-use super::{MIB, all_alike};
+use super::{MIB, assert_replicas_equal};
 use crate::home::Home;
 use std::fs::File;
 use std::io::Write;
@@ -9,7 +9,7 @@ use std::path::Path;
 use thermidor_model::telemetry::ResyncProgress;
 use thermidor_replication::{Limits, ResyncMode};
 
-/// A volume of which only a small part is written in these tests.
+/// The size of a volume of which these tests write only a small part.
 const LARGE: u64 = 256 * MIB;
 
 /// Writes files of 1 MiB each and fsyncs them.
@@ -29,7 +29,7 @@ fn differing(home: &Home, one: u64, other: u64) -> u64 {
     extents.filter(|(one, other)| one != other).count() as u64
 }
 
-/// How the primary resyncs a replica in their current session.
+/// Returns the progress of a replica's resync in its current session with the primary.
 fn resync_progress(home: &Home, active: u64, replica: u64) -> ResyncProgress {
     home.status(active).replicas[&replica].resync.unwrap()
 }
@@ -40,20 +40,23 @@ fn a_long_missing_replica_gets_only_the_extents_written_meanwhile() {
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
     fill(&mount, 0..20);
+
     home.kill(3);
     home.until_in_sync(&[1, 2]);
     fill(&mount, 20..60);
     let written = differing(&home, 1, 3);
     assert!((40..80).contains(&written), "{written} extents of 256");
+
     home.start(3);
     home.until_in_sync(&[1, 2, 3]);
-    let told = resync_progress(&home, 1, 3);
-    println!("{written} extents differed: {told:?}");
-    assert_eq!(told.grade, ResyncMode::Map);
+    let progress = resync_progress(&home, 1, 3);
+    println!("{written} extents differed: {progress:?}");
+    assert_eq!(progress.grade, ResyncMode::Map);
     // The file system commits its journal at a time of its own.
-    assert!((written..written + 3).contains(&told.extents_copied), "{written} differed, {told:?}");
+    assert!((written..written + 3).contains(&progress.extents_copied), "{written} differed, {progress:?}");
+
     home.detach(1).unwrap();
-    all_alike(&home);
+    assert_replicas_equal(&home);
 }
 
 #[test]
@@ -62,37 +65,46 @@ fn the_next_primary_after_a_kill_knows_what_a_missing_replica_lacks() {
     let mount = home.attach(1).unwrap();
     home.until_in_sync(&[1, 2, 3]);
     fill(&mount, 0..20);
+
     home.kill(3);
     home.until_in_sync(&[1, 2]);
     fill(&mount, 20..50);
+
     home.kill(1);
     let mount = home.attach(2).unwrap();
     fill(&mount, 50..60);
     home.until_in_sync(&[2]);
-    // Again in a new process, which only knows what the image contains.
+
+    // The volume is attached again in a new process, which only knows what the image contains.
     home.kill(2);
     home.start(2);
     let mount = home.attach(2).unwrap();
     fill(&mount, 60..62);
+
     let lacks = [1, 3].map(|node| differing(&home, 2, node));
     assert!((10..30).contains(&lacks[0]) && (40..80).contains(&lacks[1]), "{lacks:?} extents of 256");
+
     home.start(3);
     home.start(1);
     home.until_in_sync(&[1, 2, 3]);
     for (node, lacks) in [1, 3].into_iter().zip(lacks) {
-        let told = resync_progress(&home, 2, node);
-        println!("{lacks} extents differed on {node}: {told:?}");
-        assert_eq!(told.grade, ResyncMode::Map);
+        let progress = resync_progress(&home, 2, node);
+        println!("{lacks} extents differed on {node}: {progress:?}");
+        assert_eq!(progress.grade, ResyncMode::Map);
         // The file system commits its journal and writes its tables back at a time of its own.
-        assert!((lacks..lacks + 8).contains(&told.extents_copied), "{lacks} differed on {node}, {told:?}");
+        assert!(
+            (lacks..lacks + 8).contains(&progress.extents_copied),
+            "{lacks} differed on {node}, {progress:?}"
+        );
         // The map may also keep extents that all replicas have, up to this limit.
-        assert!(told.extents_total <= Limits::default().noted_max as u64, "{told:?}");
+        assert!(progress.extents_total <= Limits::default().noted_max as u64, "{progress:?}");
     }
+
     home.detach(2).unwrap();
-    all_alike(&home);
+    assert_replicas_equal(&home);
 }
 
-/// What a radiator's process has written to files. That is what it has received, and its headers and maps.
+/// Returns the bytes that a radiator's process has written to files: what it has received, its headers and its maps.
 fn written_bytes(home: &Home, node: u64) -> u64 {
     let counters = std::fs::read_to_string(format!("/proc/{}/io", home.pid(node).as_raw_nonzero())).unwrap();
     counters.lines().find_map(|line| line.strip_prefix("wchar: ")).unwrap().parse().unwrap()
@@ -123,12 +135,13 @@ fn a_catch_up_of_scattered_blocks_transfers_a_tenth_of_their_extents() {
         home.start(2);
         home.until_in_sync(&[1, 2]);
         let received = written_bytes(&home, 2);
-        let told = resync_progress(&home, 1, 2);
-        println!("{blocks} blocks: {} KiB were received, {told:?}", received >> 10);
-        assert!(told.grade == ResyncMode::Map && told.extents_copied >= blocks);
+        let progress = resync_progress(&home, 1, 2);
+        println!("{blocks} blocks: {} KiB were received, {progress:?}", received >> 10);
+        assert!(progress.grade == ResyncMode::Map && progress.extents_copied >= blocks);
         assert!(received <= blocks * MIB / 10);
     }
+
     drop(file);
     home.detach(1).unwrap();
-    all_alike(&home);
+    assert_replicas_equal(&home);
 }
