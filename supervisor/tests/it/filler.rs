@@ -15,9 +15,9 @@ use thermidor_radiator::Measured;
 use thermidor_services::docker::{Engine, EngineConfig};
 
 const THERMIDOR: &str = env!("CARGO_BIN_EXE_thermidor");
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Switching it off creates the file `off`.
+/// An element that creates the file `off` when it is switched off.
 fn element(dir: &Path) -> Switch {
     Switch::Command {
         on: vec!["true".into()],
@@ -25,14 +25,16 @@ fn element(dir: &Path) -> Switch {
     }
 }
 
-/// A process that has taken an order about the files of a container, a lease and an element.
-fn ordered(dir: &Path, silence_ms: u64) -> Child {
+/// Starts a filler process, and waits until it has taken an order about a container, a lease and an element.
+fn spawn_with_order(dir: &Path, silence_ms: u64) -> Child {
     for (file, text) in [("cpu.max", "max 100000"), ("cpu.weight", "100"), ("lease", "1")] {
         fs::write(dir.join(file), text).unwrap();
     }
+
     let order = serde_json::json!({
         "floors": [[dir, 0.1]], "lease": dir.join("lease"), "element": element(dir), "silence_ms": silence_ms,
     });
+
     let mut command = Command::new(THERMIDOR);
     let mut child = command.arg("filler").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     child.stdin.as_mut().unwrap().write_all(format!("{order}\n").as_bytes()).unwrap();
@@ -48,8 +50,9 @@ fn assert_ended(dir: &Path) {
 #[test]
 fn filler_ends_with_the_daemons_pipe() {
     let dir = tempfile::tempdir().unwrap();
-    let mut child = ordered(dir.path(), 20_000);
+    let mut child = spawn_with_order(dir.path(), 20_000);
     assert!(dir.path().join("lease").exists() && !dir.path().join("off").exists());
+
     drop(child.stdin.take());
     assert!(child.wait().unwrap().success());
     assert_ended(dir.path());
@@ -61,19 +64,21 @@ fn filler_ends_after_silence_an_invalid_order_or_a_signal() {
         [(50, "", None, 1), (20_000, "{\n", None, 1), (20_000, "", Some(Signal::TERM), 0)]
     {
         let dir = tempfile::tempdir().unwrap();
-        let mut child = ordered(dir.path(), silence_ms);
-        // `wait` would close it.
+        let mut child = spawn_with_order(dir.path(), silence_ms);
+
+        // The pipe is taken out, because `wait` would close it.
         let mut orders = child.stdin.take().unwrap();
         orders.write_all(line.as_bytes()).unwrap();
         if let Some(signal) = signal {
             kill_process(Pid::from_child(&child), signal).unwrap();
         }
+
         assert_eq!(child.wait().unwrap().code(), Some(code));
         assert_ended(dir.path());
     }
 }
 
-/// A filler whose children are told from all other processes by the path of their program.
+/// A filler whose children differ from all other processes by the path of their program.
 struct Heater {
     dir: tempfile::TempDir,
     filler: Filler,
@@ -91,9 +96,10 @@ impl Heater {
         Self { filler: Filler::new(engine.unwrap(), paths).with_program(program), dir }
     }
 
-    /// One round of a radiator that takes nothing and wants a fifth of its power.
+    /// Runs one round of a radiator that takes nothing and wants a fifth of its power.
     async fn round(&mut self, filler: &[FillerSpec], has_element: bool) -> Filling {
         tokio::time::sleep(Duration::from_millis(200)).await;
+
         let mut home = home_spec(1);
         home.heating.filler = filler.to_vec();
         let has_boinc = filler.iter().any(|entry| matches!(entry, FillerSpec::Boinc { .. }));
@@ -128,7 +134,7 @@ fn children(dir: &Path) -> Vec<Pid> {
 async fn wait_for_no_child(dir: &Path) {
     let began = Instant::now();
     while !children(dir).is_empty() {
-        assert!(began.elapsed() < PATIENCE, "a child lives on");
+        assert!(began.elapsed() < TIMEOUT, "a child lives on");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -139,13 +145,14 @@ async fn a_killed_or_frozen_watch_is_replaced_and_switches_off_when_the_daemon_e
     let began = Instant::now();
     assert_eq!(heater.round(&[], false).await, Filling::default());
     assert!(children(heater.dir.path()).is_empty(), "there is nothing to watch");
+
     let mut failed = Vec::new();
     for signal in [Some(Signal::KILL), Some(Signal::STOP), None] {
         let watch = loop {
             let is_watched = heater.round(&[], true).await.element_is_watched;
             match children(heater.dir.path())[..] {
                 [watch] if is_watched && !failed.contains(&watch) => break watch,
-                _ => assert!(began.elapsed() < PATIENCE, "no watch after {failed:?}"),
+                _ => assert!(began.elapsed() < TIMEOUT, "no watch after {failed:?}"),
             }
         };
         if let Some(signal) = signal {
@@ -153,6 +160,7 @@ async fn a_killed_or_frozen_watch_is_replaced_and_switches_off_when_the_daemon_e
             failed.push(watch);
         }
     }
+
     let Heater { dir, filler } = heater;
     assert!(!dir.path().join("off").exists());
     drop(filler);
@@ -165,9 +173,10 @@ async fn plain_load_computes_until_the_daemon_ends() {
     let mut heater = Heater::new();
     let began = Instant::now();
     while heater.filler.cpu() < Duration::from_millis(100) {
-        assert!(began.elapsed() < PATIENCE, "it does not compute");
+        assert!(began.elapsed() < TIMEOUT, "it does not compute");
         heater.round(&[FillerSpec::Load], false).await;
     }
+
     let Heater { dir, filler } = heater;
     drop(filler);
     wait_for_no_child(dir.path()).await;

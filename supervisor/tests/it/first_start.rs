@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-fn said(output: Output) -> String {
+fn stderr_of(output: Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
@@ -15,24 +15,25 @@ fn a_daemon_waits_for_a_home_and_starts_with_it() {
     let dir = tempfile::tempdir().unwrap();
     let status = thermidor(dir.path(), &["status"]).output().unwrap();
     assert_eq!(status.status.code(), Some(1));
-    let text = said(status);
+    let text = stderr_of(status);
     assert!(text.contains("belongs to no home") && text.contains("thermidor join"), "{text}");
 
     let mut daemon = Daemon(thermidor(dir.path(), &["run"]).stderr(Stdio::piped()).spawn().unwrap());
     let mut log = BufReader::new(daemon.0.stderr.take().unwrap()).lines().map(|line| line.unwrap());
     assert!(log.any(|line| line.contains("waiting for `thermidor init`")), "it ended");
-    // Read on, or the daemon would wait for room in the pipe.
+    // The log must still be read, or the daemon would wait for room in the pipe.
     let rest = std::thread::spawn(move || log.collect::<Vec<_>>().join("\n"));
 
     let init = ["init", "maison", "--radiator", "salon", "--listen", "127.0.0.1:0"];
-    let done = thermidor(dir.path(), &init).output().unwrap();
-    assert!(done.status.success(), "{done:?}");
-    let printed = String::from_utf8(done.stdout.clone()).unwrap();
+    let output = thermidor(dir.path(), &init).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let printed = String::from_utf8(output.stdout.clone()).unwrap();
     let last = printed.lines().last().unwrap_or_default();
-    assert!(last.starts_with("thermidor join thermidor-1/maison/"), "{done:?}");
-    let text = said(done);
+    assert!(last.starts_with("thermidor join thermidor-1/maison/"), "{output:?}");
+    let text = stderr_of(output);
     assert!(text.contains("within an hour") && text.contains("! container engine: can't connect"), "{text}");
     assert!(text.lines().last().unwrap().starts_with("✓ maison answers at 127.0.0.1:"), "{text}");
+
     let status = thermidor(dir.path(), &["status"]).output().unwrap();
     let alive = daemon.0.try_wait().unwrap().is_none();
     drop(daemon);
@@ -47,24 +48,27 @@ fn an_address_that_this_machine_lacks_leaves_no_home_behind() {
         let arguments = ["init", "maison", "--radiator", "salon", "--listen", listen];
         thermidor(dir.path(), &arguments).output().unwrap()
     };
-    // An address for documentation, which no machine has.
-    let text = said(init("192.0.2.7"));
+
+    // This address is reserved for documentation, so no machine has it.
+    let text = stderr_of(init("192.0.2.7"));
     assert!(
         text.contains("does not have the address 192.0.2.7") && text.contains("ip -brief address"),
         "{text}"
     );
-    let text = said(init(&other.local_addr().unwrap().to_string()));
+
+    let text = stderr_of(init(&other.local_addr().unwrap().to_string()));
     assert!(text.contains("another program listens on"), "{text}");
     assert!(text.contains(&format!("(process {}) uses it", std::process::id())), "{text}");
     assert!(init("127.0.0.1:0").status.success(), "it can still be created");
 }
 
 /// Runs a command on a terminal of its own, on which `answer` is typed.
-fn typed(dir: &Path, command: &str, answer: &str) -> Output {
+fn run_on_terminal(dir: &Path, command: &str, answer: &str) -> Output {
     let line = format!("{} {command}", env!("CARGO_BIN_EXE_thermidor"));
     let mut script = Command::new("script");
     script.args(["-qec", &line, "/dev/null"]).env("THERMIDOR_DATA", dir.join("data"));
     script.env("THERMIDOR_DOCKER", dir.join("no-engine.sock"));
+
     let script = script.env("THERMIDOR_RUN", dir.join("run")).stdin(Stdio::piped()).stdout(Stdio::piped());
     let mut child = script.spawn().unwrap();
     child.stdin.take().unwrap().write_all(answer.as_bytes()).unwrap();
@@ -74,17 +78,19 @@ fn typed(dir: &Path, command: &str, answer: &str) -> Output {
 #[test]
 fn leaving_for_good_needs_consent_also_without_a_terminal() {
     let dir = tempfile::tempdir().unwrap();
-    let no = String::from_utf8(typed(dir.path(), "leave cave", "n\n").stdout).unwrap();
+    let no = String::from_utf8(run_on_terminal(dir.path(), "leave cave", "n\n").stdout).unwrap();
     assert!(no.contains("cave leaves the home for good") && no.contains("nothing was changed"), "{no}");
-    let unasked = said(thermidor(dir.path(), &["leave", "cave"]).output().unwrap());
+
+    let unasked = stderr_of(thermidor(dir.path(), &["leave", "cave"]).output().unwrap());
     assert!(unasked.contains("nothing was changed") && unasked.contains("leave cave --yes"), "{unasked}");
+
     // There is no home, so what follows the question is refused.
-    let goes_on = [
-        String::from_utf8(typed(dir.path(), "leave cave", "y\n").stdout).unwrap(),
-        String::from_utf8(typed(dir.path(), "leave cave --yes", "").stdout).unwrap(),
-        said(thermidor(dir.path(), &["leave", "cave", "--yes"]).output().unwrap()),
+    let confirmed = [
+        String::from_utf8(run_on_terminal(dir.path(), "leave cave", "y\n").stdout).unwrap(),
+        String::from_utf8(run_on_terminal(dir.path(), "leave cave --yes", "").stdout).unwrap(),
+        stderr_of(thermidor(dir.path(), &["leave", "cave", "--yes"]).output().unwrap()),
     ];
-    assert!(goes_on.iter().all(|text| text.contains("belongs to no home")), "{goes_on:?}");
+    assert!(confirmed.iter().all(|text| text.contains("belongs to no home")), "{confirmed:?}");
 }
 
 #[test]
@@ -96,9 +102,10 @@ fn what_add_needs_to_know_is_asked_on_a_terminal() {
     while !thermidor(dir.path(), &["status"]).output().unwrap().status.success() {
         std::thread::sleep(std::time::Duration::from_millis(100));
     }
+
     let file = dir.path().join("home.yaml");
     let command = format!("add mail --dry-run --file {}", file.display());
-    let shown = typed(dir.path(), &command, "example\nexample.org\nmarie@example.org\n");
+    let shown = run_on_terminal(dir.path(), &command, "example\nexample.org\nmarie@example.org\n");
     let text = String::from_utf8(shown.stdout).unwrap();
     assert!(shown.status.success() && text.contains("`example` is not a domain"), "{text}");
     for line in ["home: maison", "marie: { password: secret:mail/marie }"] {
@@ -116,10 +123,12 @@ fn rescue_of_a_single_radiator_does_not_ask_to_unplug_others() {
     while !thermidor(dir.path(), &["status"]).output().unwrap().status.success() {
         std::thread::sleep(std::time::Duration::from_millis(100));
     }
-    let text = said(thermidor(dir.path(), &["rescue"]).output().unwrap());
+
+    let text = stderr_of(thermidor(dir.path(), &["rescue"]).output().unwrap());
     assert!(text.contains("systemctl stop thermidor"), "its daemon runs: {text}");
+
     drop(daemon);
-    let text = said(thermidor(dir.path(), &["rescue"]).output().unwrap());
+    let text = stderr_of(thermidor(dir.path(), &["rescue"]).output().unwrap());
     assert!(text.contains("only member") && !text.contains("unplug"), "{text}");
 }
 
@@ -127,8 +136,9 @@ fn rescue_of_a_single_radiator_does_not_ask_to_unplug_others() {
 fn without_a_daemon_init_explains_how_to_start_one() {
     let dir = tempfile::tempdir().unwrap();
     let init = ["init", "maison", "--radiator", "salon", "--listen", "127.0.0.1:0"];
-    let text = said(thermidor(dir.path(), &init).output().unwrap());
+    let text = stderr_of(thermidor(dir.path(), &init).output().unwrap());
     assert!(text.contains("`thermidor system install`"), "{text}");
+
     // The address is kept when a second `init` is refused.
     let again = ["init", "maison", "--radiator", "salon", "--listen", "127.0.0.2:0"];
     assert!(!thermidor(dir.path(), &again).output().unwrap().status.success());
@@ -156,10 +166,12 @@ fn a_declared_radiator_counts_its_energy_and_saves_it_when_it_stops() {
     once_it_works(dir, &["init", "maison", "--radiator", "salon", "--listen", "127.0.0.1:0"]);
     let mut daemon = start(dir);
     assert!(once_it_works(dir, &["energy"]).starts_with("no energy was counted yet"));
+
     let file = dir.join("home.yaml");
     let salon = "salon: { heats: room, power: 250, idle: 20 }";
     std::fs::write(&file, format!("home: maison\nradiators:\n  {salon}\n")).unwrap();
     once_it_works(dir, &["apply", "--yes", file.to_str().unwrap()]);
+
     let given_kwh = || {
         let report: serde_json::Value =
             serde_json::from_str(&once_it_works(dir, &["energy", "-o", "json"])).unwrap();
@@ -170,6 +182,7 @@ fn a_declared_radiator_counts_its_energy_and_saves_it_when_it_stops() {
         given_kwh()
     });
     let before = attempts.find(|kwh| *kwh > 0.0).expect("it counts");
+
     rustix::process::kill_process(rustix::process::Pid::from_child(&daemon.0), rustix::process::Signal::TERM)
         .unwrap();
     assert!(daemon.0.wait().unwrap().success());
@@ -185,34 +198,39 @@ fn a_machine_keeps_its_identity_until_it_has_left_and_a_good_token_has_given_it_
     let second = tempfile::tempdir().unwrap();
     let salon = first.path();
     let cave = second.path();
-    let run = |dir, arguments: &[&str]| said(thermidor(dir, arguments).output().unwrap());
+    let run = |dir, arguments: &[&str]| stderr_of(thermidor(dir, arguments).output().unwrap());
+
     run(salon, &["init", "maison", "--radiator", "salon", "--listen", "127.0.0.1:0"]);
-    let mut salons = start(salon);
+    let mut salon_daemon = start(salon);
     let used = once_it_works(salon, &["invite", "--witness"]);
     let text = run(cave, &["join", &used, "--radiator", "cave", "--listen", "127.0.0.1:0"]);
     assert!(
         text.contains("cave has joined the home maison as a witness") && !text.contains("engine"),
         "{text}"
     );
-    let caves = start(cave);
+
+    let cave_daemon = start(cave);
     once_it_works(cave, &["status"]);
     for command in [&["invite"][..], &["leave", "salon", "--yes"]] {
         let text = run(cave, command);
         assert!(text.contains("a witness only votes"), "{command:?}: {text}");
     }
+
     let token = once_it_works(salon, &["invite"]);
     assert!(run(cave, &["join", &token]).contains("belongs to a home already"));
     assert!(run(cave, &["join", &token, "--start-over"]).contains("belongs to a home already"));
     assert!(run(salon, &["init", "alpes", "--start-over"]).contains("has other members"));
 
-    // It is removed while it is off, and does not know that.
-    drop(caves);
+    // The witness is removed while it is off, and does not know that.
+    drop(cave_daemon);
     assert!(run(cave, &["join", &token]).contains("belongs to a home already"));
     once_it_works(salon, &["leave", "cave", "--yes"]);
+
     let key = || std::fs::read(cave.join("data/identity/member.key")).unwrap();
     let before = key();
     assert!(run(cave, &["join", &used]).contains("it was used"));
     assert!(key() == before && !cave.join("data/former.1").exists() && !cave.join("data/next").exists());
+
     let text = run(cave, &["join", &token]);
     assert!(text.contains("may join again: it has left") && text.contains("cave has joined"), "{text}");
     assert!(key() != before && cave.join("data/identity/home.key").exists());
@@ -220,7 +238,7 @@ fn a_machine_keeps_its_identity_until_it_has_left_and_a_good_token_has_given_it_
 
     once_it_works(salon, &["leave", "cave", "--yes"]);
     assert!(run(salon, &["init", "alpes"]).contains("`thermidor init alpes --start-over`"));
-    let text = said(with_restarts(salon, &mut salons, &["init", "alpes", "--start-over"]));
+    let text = stderr_of(with_restarts(salon, &mut salon_daemon, &["init", "alpes", "--start-over"]));
     assert!(text.lines().last().unwrap().starts_with("✓ alpes answers at"), "{text}");
     assert!(text.contains("with salon as its first") && salon.join("data/former.1/raft").exists(), "{text}");
 

@@ -30,13 +30,13 @@ fn the_lab_is_found_beside_the_program_or_in_path_or_the_error_says_what_to_inst
     };
 
     let missing = run(&["demo"]);
-    let said = text(&missing.stderr);
-    assert_eq!(missing.status.code(), Some(1), "{said}");
+    let stderr = text(&missing.stderr);
+    assert_eq!(missing.status.code(), Some(1), "{stderr}");
     assert!(
-        said.starts_with("error: ") && said.contains("`thermidor-lab`, which is not installed"),
-        "{said}"
+        stderr.starts_with("error: ") && stderr.contains("`thermidor-lab`, which is not installed"),
+        "{stderr}"
     );
-    assert!(said.contains("\nhint: install `thermidor-lab`"), "{said}");
+    assert!(stderr.contains("\nhint: install `thermidor-lab`"), "{stderr}");
 
     install(&elsewhere, 7);
     let in_path = run(&["--data", "/nowhere", "demo", "--keep"]);
@@ -51,7 +51,7 @@ fn the_lab_is_found_beside_the_program_or_in_path_or_the_error_says_what_to_inst
     assert_eq!(text(&first.stdout).lines().collect::<Vec<_>>(), handed);
     assert_eq!(first.status.code(), Some(5));
 
-    // What is wrong with a line is said by `thermidor` itself.
+    // `thermidor` itself reports a wrong command line.
     let wrong = run(&["lab-run"]);
     assert_eq!((wrong.status.code(), text(&wrong.stdout)), (Some(2), String::new()));
 }

@@ -15,12 +15,12 @@ fn help(path: &[&str]) -> String {
     format!("$ thermidor {}\n{printed}", [path, &["--help"]].concat().join(" "))
 }
 
-/// The help of a command and of all commands below it, except hidden ones.
-fn helps<'a>(command: &'a Command, path: &mut Vec<&'a str>, found: &mut Vec<String>) {
+/// Collects the help of a command and of all commands below it, except hidden ones.
+fn collect_helps<'a>(command: &'a Command, path: &mut Vec<&'a str>, found: &mut Vec<String>) {
     found.push(help(path));
     for below in command.get_subcommands().filter(|below| !below.is_hide_set()) {
         path.push(below.get_name());
-        helps(below, path, found);
+        collect_helps(below, path, found);
         path.pop();
     }
 }
@@ -32,7 +32,7 @@ fn expected() -> BTreeMap<PathBuf, String> {
     let mut files = BTreeMap::from([(folder.join("thermidor.txt"), help(&[]))]);
     for command in program.get_subcommands().filter(|command| !command.is_hide_set()) {
         let mut found = Vec::new();
-        helps(command, &mut vec![command.get_name()], &mut found);
+        collect_helps(command, &mut vec![command.get_name()], &mut found);
         files.insert(folder.join(format!("{}.txt", command.get_name())), found.join("\n"));
     }
     files
@@ -45,12 +45,14 @@ fn the_help_of_every_command_is_as_in_its_file() {
     if env::var_os("UPDATE_EXPECT").is_some() {
         fs::remove_dir_all(folder).ok();
     }
+
     let mut differences = snapshot::compare(&expected);
     for file in fs::read_dir(folder).into_iter().flatten().map(|entry| entry.unwrap().path()) {
         if !expected.contains_key(&file) {
             differences += &format!("{}\nno such command\n\n", file.display());
         }
     }
+
     assert!(
         differences.is_empty(),
         "{differences}If these changes are intended, run this test with UPDATE_EXPECT=1."
@@ -60,19 +62,21 @@ fn the_help_of_every_command_is_as_in_its_file() {
 /// Every command, option and argument that users see is explained.
 #[test]
 fn everything_has_a_help() {
-    fn silent(command: &Command, path: &str, found: &mut Vec<String>) {
+    fn collect_undocumented(command: &Command, path: &str, found: &mut Vec<String>) {
         if command.get_about().is_none() {
             found.push(path.to_owned());
         }
+
         let arguments = command.get_arguments().filter(|argument| !argument.is_hide_set());
-        let silent_ones = arguments.filter(|argument| argument.get_help().is_none());
-        found.extend(silent_ones.map(|argument| format!("{path} {}", argument.get_id())));
+        let undocumented = arguments.filter(|argument| argument.get_help().is_none());
+        found.extend(undocumented.map(|argument| format!("{path} {}", argument.get_id())));
         for below in command.get_subcommands().filter(|below| !below.is_hide_set()) {
-            silent(below, &format!("{path} {}", below.get_name()), found);
+            collect_undocumented(below, &format!("{path} {}", below.get_name()), found);
         }
     }
+
     let mut found = Vec::new();
-    silent(&Cli::command(), "thermidor", &mut found);
+    collect_undocumented(&Cli::command(), "thermidor", &mut found);
     assert_eq!(found, Vec::<String>::new());
 }
 

@@ -19,12 +19,12 @@ const UNTIL_MS: u64 = u64::MAX;
 #[derive(Default)]
 struct Home {
     friends: Vec<FriendLine>,
-    asked: Vec<Value>,
+    requests: Vec<Value>,
 }
 
 impl Home {
-    fn answer(&mut self, request: Request) -> EncodedResponse {
-        let told = match request {
+    fn respond(&mut self, request: Request) -> EncodedResponse {
+        let response = match request {
             Request::InviteFriend { reply, .. } => reply.with(FriendInvitation {
                 id: 7,
                 code: "one-two-three".into(),
@@ -45,22 +45,24 @@ impl Home {
             }),
             other => panic!("nobody should ask for {other:?}"),
         };
-        told.unwrap()
+        response.unwrap()
     }
 }
 
-fn plays(data: &Path) -> Arc<Mutex<Home>> {
+fn spawn_daemon(data: &Path) -> Arc<Mutex<Home>> {
     let home = Arc::new(Mutex::new(Home::default()));
     let listener = UnixListener::bind(data.join("thermidor.sock")).unwrap();
-    let at = home.clone();
+
+    let shared_home = home.clone();
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let stream: UnixStream = stream.unwrap();
             let mut line = String::new();
             BufReader::new(&stream).read_line(&mut line).unwrap();
-            let mut home = at.lock().unwrap();
-            home.asked.push(serde_json::from_str(&line).unwrap());
-            let reply = Reply::Ok(home.answer(serde_json::from_str(&line).unwrap()));
+
+            let mut home = shared_home.lock().unwrap();
+            home.requests.push(serde_json::from_str(&line).unwrap());
+            let reply = Reply::Ok(home.respond(serde_json::from_str(&line).unwrap()));
             drop(home);
             // After Ctrl-C nobody reads the answer.
             let _gone = writeln!(&stream, "{}", serde_json::to_string(&reply).unwrap());
@@ -69,7 +71,7 @@ fn plays(data: &Path) -> Arc<Mutex<Home>> {
     home
 }
 
-fn invites(data: &Path) -> Child {
+fn spawn_invite(data: &Path) -> Child {
     Command::new(env!("CARGO_BIN_EXE_thermidor"))
         .args(["friend", "invite", "--data"])
         .arg(data)
@@ -81,17 +83,17 @@ fn invites(data: &Path) -> Child {
 }
 
 /// Waits until the daemon has received this many requests.
-fn until_asked(home: &Mutex<Home>, times: usize) {
+fn wait_for_requests(home: &Mutex<Home>, count: usize) {
     for _ in 0..400 {
-        if home.lock().unwrap().asked.len() >= times {
+        if home.lock().unwrap().requests.len() >= count {
             return;
         }
         sleep(Duration::from_millis(50));
     }
-    panic!("{:?}", home.lock().unwrap().asked);
+    panic!("{:?}", home.lock().unwrap().requests);
 }
 
-fn words(mut child: Child) -> (std::process::ExitStatus, String, String) {
+fn wait_for_output(mut child: Child) -> (std::process::ExitStatus, String, String) {
     let mut out = String::new();
     let mut errors = String::new();
     child.stdout.take().unwrap().read_to_string(&mut out).unwrap();
@@ -102,33 +104,38 @@ fn words(mut child: Child) -> (std::process::ExitStatus, String, String) {
 #[test]
 fn ctrl_c_ends_the_waiting_and_the_code_stays_valid() {
     let dir = tempfile::tempdir().unwrap();
-    let home = plays(dir.path());
-    let child = invites(dir.path());
-    until_asked(&home, 4);
+    let home = spawn_daemon(dir.path());
+    let child = spawn_invite(dir.path());
+    wait_for_requests(&home, 4);
+
     kill_process(Pid::from_child(&child), Signal::INT).unwrap();
-    let (status, out, errors) = words(child);
+    let (status, out, errors) = wait_for_output(child);
+
     assert_eq!(status.signal(), Some(Signal::INT.as_raw()), "{errors}");
     assert_eq!(out, "one-two-three\n");
     assert!(errors.contains("After Ctrl-C the code stays valid"), "{errors}");
+
     // It does not withdraw the code: after creating it, it only lists friends.
-    let asked = home.lock().unwrap().asked.clone();
-    assert_eq!(asked[1]["do"], json!("invite-friend"), "{asked:?}");
-    assert!(asked[2..].iter().all(|asked| asked["do"] == json!("friends")), "{asked:?}");
+    let requests = home.lock().unwrap().requests.clone();
+    assert_eq!(requests[1]["do"], json!("invite-friend"), "{requests:?}");
+    assert!(requests[2..].iter().all(|request| request["do"] == json!("friends")), "{requests:?}");
 }
 
 #[test]
 fn a_home_that_used_the_code_is_shown_with_the_four_words() {
     let dir = tempfile::tempdir().unwrap();
-    let home = plays(dir.path());
-    let child = invites(dir.path());
-    until_asked(&home, 4);
+    let home = spawn_daemon(dir.path());
+    let child = spawn_invite(dir.path());
+    wait_for_requests(&home, 4);
+
     home.lock().unwrap().friends.push(FriendLine {
         home: "alpes".into(),
         words: ["cabin", "lemon", "orbit", "tiger"].map(String::from),
         generation: 1,
         ..FriendLine::default()
     });
-    let (status, out, errors) = words(child);
+
+    let (status, out, errors) = wait_for_output(child);
     assert!(status.success(), "{errors}");
     assert!(errors.contains("Connected to alpes") && out.contains("    cabin lemon orbit tiger\n"), "{out}");
     // Without a terminal nobody can confirm, so the command for that is printed.

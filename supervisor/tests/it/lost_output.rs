@@ -25,9 +25,9 @@ fn output_that_a_disk_does_not_take_fails_the_command() {
     let dir = tempfile::tempdir().unwrap();
     for arguments in [&["schema"][..], &["completions", "bash"]] {
         let full = File::options().write(true).open("/dev/full").unwrap();
-        let ended = thermidor(dir.path(), arguments).stdout(full).stderr(Stdio::piped()).output().unwrap();
-        let said = String::from_utf8_lossy(&ended.stderr);
-        assert_eq!(ended.status.code(), Some(1), "{arguments:?}: {said}");
-        assert!(said.contains("can't write the output: No space left"), "{arguments:?}: {said}");
+        let output = thermidor(dir.path(), arguments).stdout(full).stderr(Stdio::piped()).output().unwrap();
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{arguments:?}: {stderr}");
+        assert!(stderr.contains("can't write the output: No space left"), "{arguments:?}: {stderr}");
     }
 }

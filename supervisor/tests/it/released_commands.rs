@@ -9,10 +9,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use thermidor_cli::Cli;
 
-/// A name that is one of a radiator, a service, a volume and a snapshot.
+/// A name that is valid for a radiator, a service, a volume and a snapshot.
 const NAME: &str = "salon";
 
-/// What is kept of each version.
+/// The folder of each released version.
 fn versions() -> Vec<PathBuf> {
     let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/released");
     let all = fs::read_dir(kept).unwrap().map(|entry| entry.unwrap().path());
@@ -21,15 +21,15 @@ fn versions() -> Vec<PathBuf> {
     all
 }
 
-/// How today's program understands a line; `None`: it would do what it says.
-fn understood(words: &[&str]) -> Option<ErrorKind> {
+/// Parses a command line with today's program, and returns `None` if it would run the command.
+fn parse_error(words: &[&str]) -> Option<ErrorKind> {
     let line = std::iter::once("thermidor").chain(words.iter().copied());
     Cli::command().try_get_matches_from(line).err().map(|error| error.kind())
 }
 
 /// An option as the help lists it.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Listed<'a> {
+struct ListedOption<'a> {
     /// `--follow`, and `-f` where there is one.
     names: Vec<&'a str>,
     takes_value: bool,
@@ -37,19 +37,20 @@ struct Listed<'a> {
     values: Vec<&'a str>,
 }
 
-fn options(help: &str) -> Vec<Listed<'_>> {
-    let mut found: Vec<Listed<'_>> = Vec::new();
+fn options(help: &str) -> Vec<ListedOption<'_>> {
+    let mut found: Vec<ListedOption<'_>> = Vec::new();
     let listed = help.lines().skip_while(|line| *line != "Options:").map(str::trim_start);
     for line in listed {
         if line.starts_with('-') && !line.starts_with("- ") {
             let names = line.split("  ").next().unwrap_or(line);
             let words = names.split([' ', ',']).filter(|word| !word.is_empty());
-            found.push(Listed {
+            found.push(ListedOption {
                 names: words.take_while(|word| word.starts_with('-')).collect(),
                 takes_value: names.contains('<'),
                 values: Vec::new(),
             });
         }
+
         let Some(option) = found.last_mut() else { continue };
         if let Some((_, values)) = line.split_once("[possible values: ") {
             option.values = values.trim_end_matches(']').split(", ").collect();
@@ -60,8 +61,8 @@ fn options(help: &str) -> Vec<Listed<'_>> {
     found
 }
 
-/// What a command must be given, by its usage; `None` where that is more than names.
-fn names_given(help: &str) -> Option<usize> {
+/// Counts the names that a command requires by its usage. Returns `None` if it requires more than names.
+fn required_names(help: &str) -> Option<usize> {
     let usage = help.lines().find_map(|line| line.strip_prefix("Usage: "))?;
     let has_more = usage.contains(" --") || usage.contains("<--") || usage.contains("<COMMAND>");
     // `apply [FILE]` needs it, unless the option is given whose help says "FILE may be omitted".
@@ -75,38 +76,45 @@ fn line<'a>(command: &[&'a str], more: &[&'a str]) -> Vec<&'a str> {
     [command, more].concat()
 }
 
-/// What of a version's help is not understood any more.
+/// The commands and options in a version's help that are not understood any more.
 fn forgotten(help: &str) -> Vec<String> {
     let mut forgotten = Vec::new();
-    let mut demand = |words: &[&str], kinds: &[Option<ErrorKind>]| {
-        let kind = understood(words);
+    let mut expect_outcome = |words: &[&str], kinds: &[Option<ErrorKind>]| {
+        let kind = parse_error(words);
         if !kinds.contains(&kind) {
             forgotten.push(format!("thermidor {}: {kind:?}", words.join(" ")));
         }
     };
     let helped = Some(ErrorKind::DisplayHelp);
-    // A name may be no such value; then the option or argument is known all the same.
+    // `NAME` may be an invalid value, but the option or argument is known all the same.
     let bad = [Some(ErrorKind::ValueValidation), Some(ErrorKind::InvalidValue)];
+
     for section in help.split("$ thermidor").skip(1) {
         let (command, text) = section.split_once("--help\n").unwrap();
         let command: Vec<&str> = command.split_whitespace().collect();
-        demand(&line(&command, &["--help"]), &[helped]);
-        if let Some(names) = names_given(text) {
+        expect_outcome(&line(&command, &["--help"]), &[helped]);
+        if let Some(names) = required_names(text) {
             // Every release has refused `add` alone, although the usage of 9c9b6654 has its argument in brackets.
             let names = names.max(usize::from(command == ["add"]));
-            demand(&line(&command, &vec![NAME; names]), &[None, bad[0], bad[1]]);
+            expect_outcome(&line(&command, &vec![NAME; names]), &[None, bad[0], bad[1]]);
         }
+
         for option in options(text) {
             let any = [helped, bad[0], bad[1]];
-            let (values, may) = match option.values.as_slice() {
+            let (values, allowed) = match option.values.as_slice() {
                 [] => (&[NAME][..], &any[..]),
                 listed => (listed, &any[..1]),
             };
             for name in option.names {
                 if option.takes_value {
-                    values.iter().for_each(|value| demand(&line(&command, &[name, *value, "--help"]), may));
+                    for value in values {
+                        expect_outcome(&line(&command, &[name, *value, "--help"]), allowed);
+                    }
                 } else {
-                    demand(&line(&command, &[name, "--help"]), &[helped, Some(ErrorKind::DisplayVersion)]);
+                    expect_outcome(
+                        &line(&command, &[name, "--help"]),
+                        &[helped, Some(ErrorKind::DisplayVersion)],
+                    );
                 }
             }
         }
@@ -138,8 +146,9 @@ fn what_is_forgotten_would_be_seen() {
             "thermidor frobnicate --help: Some(InvalidSubcommand)",
         ]
     );
-    assert_eq!(names_given("Usage: thermidor move [OPTIONS] <SERVICE> <RADIATOR>"), Some(2));
-    assert_eq!(names_given("Usage: thermidor recover [OPTIONS] --radiator <RADIATOR>"), None);
+
+    assert_eq!(required_names("Usage: thermidor move [OPTIONS] <SERVICE> <RADIATOR>"), Some(2));
+    assert_eq!(required_names("Usage: thermidor recover [OPTIONS] --radiator <RADIATOR>"), None);
 }
 
 /// Every key of a JSON schema and every value it lists, as paths: `.services.*.restart=no`.
@@ -154,14 +163,16 @@ fn keys(schema: &Value) -> BTreeSet<String> {
         if !node.is_object() {
             return;
         }
+
         if let Some(name) = node["$ref"].as_str() {
-            // One that holds itself has no keys that were not seen above.
+            // A definition that contains itself has no keys that were not seen above.
             if !within.contains(&name) {
                 within.push(name);
                 visit(all, all.pointer(name.trim_start_matches('#')).unwrap(), path, within, found);
                 within.pop();
             }
         }
+
         for (name, value) in node["properties"].as_object().into_iter().flatten() {
             let path = format!("{path}.{name}");
             found.insert(path.clone());
@@ -172,20 +183,23 @@ fn keys(schema: &Value) -> BTreeSet<String> {
         }
         visit(all, &node["additionalProperties"], &format!("{path}.*"), within, found);
         visit(all, &node["items"], &format!("{path}[]"), within, found);
+
         for name in ["anyOf", "oneOf", "allOf", "prefixItems"] {
             for value in node[name].as_array().into_iter().flatten() {
                 visit(all, value, path, within, found);
             }
         }
+
         let listed = node["enum"].as_array().into_iter().flatten().chain(node.get("const"));
         found.extend(listed.map(|value| format!("{path}={value}")));
     }
+
     let mut found = BTreeSet::new();
     visit(schema, schema, "", &mut Vec::new(), &mut found);
     found
 }
 
-/// The changelog has a step for each.
+/// The keys that are no longer accepted. The changelog has a step for each.
 const WITHDRAWN_KEYS: [&str; 1] = [r#".services.*.settings.dns.provider="infomaniak""#];
 
 #[test]
@@ -203,8 +217,9 @@ fn every_key_of_home_yaml_of_released_versions_is_known() {
 
 #[test]
 fn version_prints_the_released_line_and_names_the_commit_beside_it() {
-    let done = std::process::Command::new(env!("CARGO_BIN_EXE_thermidor")).arg("version").output().unwrap();
-    let [line, commit] = [done.stdout, done.stderr].map(|text| String::from_utf8(text).unwrap());
+    let output = std::process::Command::new(env!("CARGO_BIN_EXE_thermidor")).arg("version").output().unwrap();
+    let line = String::from_utf8(output.stdout).unwrap();
+    let commit = String::from_utf8(output.stderr).unwrap();
     assert_eq!(line, format!("thermidor {}\n", env!("CARGO_PKG_VERSION")));
     assert_eq!(commit, format!("commit {}\n", env!("THERMIDOR_COMMIT")));
 }
@@ -214,9 +229,9 @@ fn the_problems_of_a_released_status_keep_their_codes_and_their_json() {
     use thermidor_model::{Problem, ProblemCode};
     let mut count = 0;
     for version in versions() {
-        let answers: Value =
+        let responses: Value =
             serde_json::from_slice(&fs::read(version.join("answers.json")).unwrap()).unwrap();
-        let status = &answers["status"];
+        let status = &responses["status"];
         let lists = [&status["problems"], &status["verdict"]["problems"], &status["verdict"]["to_do"]];
         for was in lists.into_iter().filter_map(Value::as_array).flatten() {
             let problem: Problem = serde_json::from_value(was.clone()).unwrap();

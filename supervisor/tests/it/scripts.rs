@@ -24,7 +24,8 @@ fn in_a_home(test: impl FnOnce(&Path)) {
 
 /// Runs a command line, which must end with that exit code. Returns all that it has printed.
 fn run(dir: &Path, line: &str, code: i32) -> String {
-    let output = thermidor(dir, &Vec::from_iter(line.split(' '))).output().unwrap();
+    let arguments: Vec<_> = line.split(' ').collect();
+    let output = thermidor(dir, &arguments).output().unwrap();
     let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert_eq!(output.status.code(), Some(code), "{line}: {printed}");
     printed
@@ -81,7 +82,7 @@ fn a_new_app_is_refused_without_its_password_or_while_docker_is_down() {
         let refusal = run(dir, "apply home.yaml --yes", 1);
         assert!(refusal.contains("DB_PASSWORD of wiki is not set"), "{refusal}");
 
-        // A socket on which nothing listens any more.
+        // The engine has a socket on which nothing listens any more.
         fs::rename(dir.join(".env"), dir.join("wiki/.env")).unwrap();
         let socket = dir.join("no-engine.sock");
         drop(UnixListener::bind(&socket).unwrap());

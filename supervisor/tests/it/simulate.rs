@@ -15,7 +15,7 @@ services:
 ";
 const WEATHER: &str = include_str!("../../../examples/weather/mannheim.csv");
 
-/// What it prints; to stderr if it fails.
+/// Simulates [`HOME`], and returns its stdout, or its stderr if it fails.
 fn simulate(folder: &Path, weather: &[u8], options: &[&str]) -> Result<String, String> {
     simulate_home(folder, HOME, weather, options)
 }
@@ -23,11 +23,12 @@ fn simulate(folder: &Path, weather: &[u8], options: &[&str]) -> Result<String, S
 fn simulate_home(folder: &Path, home: &str, weather: &[u8], options: &[&str]) -> Result<String, String> {
     fs::write(folder.join("home.yaml"), home).unwrap();
     fs::write(folder.join("weather.csv"), weather).unwrap();
+
     let mut command = Command::new(env!("CARGO_BIN_EXE_thermidor"));
     command.args(["simulate", "home.yaml", "--weather", "weather.csv"]).args(options);
-    let done = command.current_dir(folder).env("THERMIDOR_DATA", folder.join("none")).output().unwrap();
+    let output = command.current_dir(folder).env("THERMIDOR_DATA", folder.join("none")).output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
-    if done.status.success() { Ok(text(done.stdout)) } else { Err(text(done.stderr)) }
+    if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
 }
 
 #[test]
@@ -35,9 +36,10 @@ fn a_month_is_a_table_and_the_plots_are_of_the_year() {
     let folder = tempfile::tempdir().unwrap();
     let options = ["--month", "jan", "--plots", "plots/new"];
     let table = simulate(folder.path(), WEATHER.as_bytes(), &options).unwrap();
-    for words in ["January of maison", "plain load", "Without following price", "salon 744 h"] {
-        assert!(table.contains(words), "{table}");
+    for expected in ["January of maison", "plain load", "Without following price", "salon 744 h"] {
+        assert!(table.contains(expected), "{table}");
     }
+
     let has_date =
         |plot: &str| ["Jan", "Feb", "Jul", "Dec"].iter().any(|month| plot.contains(&format!(" {month}\n")));
     for name in ["winter-week.svg", "summer-week.svg", "year.svg"] {
@@ -56,6 +58,7 @@ fn a_spreadsheets_file_gives_the_same_json() {
     let saved = format!("\u{feff}{}", WEATHER.replace(',', ";").replace('.', ",").replace('\n', "\r\n"));
     let printed = json(&saved.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>());
     assert_eq!(printed, json(WEATHER.as_bytes()));
+
     let value: serde_json::Value = serde_json::from_str(&printed).unwrap();
     assert_eq!(value["days"], 28);
     assert!(value["as_declared"]["kwh"]["plain_load"].as_f64().unwrap() > 50.0, "{printed}");
@@ -88,6 +91,7 @@ fn a_mini_pc_is_told_that_it_does_not_heat_a_room() {
     let text =
         simulate_home(folder.path(), &one_room("power: 35, idle: 8"), WEATHER.as_bytes(), &[]).unwrap();
     assert!(text.contains("Assumed for salon: a room of 14 m²"), "{text}");
+
     let verdict = text.lines().last().unwrap();
     assert!(
         verdict.starts_with("salon needs ") && verdict.contains("and has 35; its computer gives"),
@@ -110,6 +114,7 @@ fn the_manual_s_shares_of_machines_are_those_of_the_simulation() {
     let rows = include_str!("../../../docs/start/machines.md").lines().map(cells);
     let rows: Vec<_> = rows.filter(|cells| cells.len() == 6 && cells[3].ends_with('%')).collect();
     assert!(rows.len() >= 5);
+
     for cells in rows {
         let power = cells[2].trim_end_matches(" W");
         let shares = ["area: 14, built: 2005", "area: 25, built: 1975"].map(|room| {

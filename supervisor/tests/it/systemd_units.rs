@@ -58,22 +58,23 @@ fn what_the_daemon_handed_on_is_taken_back_when_it_has_ended() {
     for file in [&handed_on, &outer] {
         fs::write(file, "memory\n").unwrap();
     }
-    // As systemd reads it, on a tree of our own.
+
+    // The script runs as systemd would expand it, but on a tree of our own.
     let script = script
         .replace("$$", "$")
         .replace("%%", "%")
         .replace("/proc/self/cgroup", at("self").to_str().unwrap())
         .replace("/sys/fs/cgroup", root.path().to_str().unwrap());
     let run = || Command::new("/bin/sh").args(["-c", &script]).output().unwrap();
-    let done = run();
-    assert!(done.status.success() && done.stderr.is_empty(), "{done:?}");
+    let output = run();
+    assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
     assert_eq!(fs::read_to_string(&handed_on).unwrap(), "-memory\n");
     assert_eq!(fs::read_to_string(&outer).unwrap(), "memory\n", "systemd's own groups are left alone");
 
-    // Version 1: nothing is there to be taken back, and nothing is complained of.
+    // With cgroups of version 1 there is nothing to take back, and the script does not complain.
     fs::remove_file(&handed_on).unwrap();
-    let done = run();
-    assert!(done.status.success() && done.stderr.is_empty(), "{done:?}");
+    let output = run();
+    assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
     assert!(!handed_on.exists());
 }
 
@@ -83,23 +84,26 @@ fn a_unit_is_restarted_at_once_unless_it_keeps_failing() {
         let line = unit.lines().find(|line| line.contains("SERVICE_RESULT")).expect(&name);
         let script =
             line.strip_prefix("ExecStopPost=-/bin/sh -c '").and_then(|s| s.strip_suffix('\'')).unwrap();
+
         let dir = tempfile::tempdir().unwrap();
-        let [failures, uptime] = ["failures", "uptime"].map(|name| dir.path().join(name));
+        let failures = dir.path().join("failures");
+        let uptime = dir.path().join("uptime");
         let script = script
             .replace("$$", "$")
             .replace("/run/%N.failures", failures.to_str().unwrap())
             .replace("/proc/uptime", uptime.to_str().unwrap())
             .replace("sleep", "echo");
-        let pause = |result: &str, uptime_s: u32| {
+        let delay = |result: &str, uptime_s: u32| {
             fs::write(&uptime, format!("{uptime_s}.09 1.00\n")).unwrap();
-            let done =
+            let output =
                 Command::new("/bin/sh").args(["-c", &script]).env("SERVICE_RESULT", result).output().unwrap();
-            assert!(done.status.success() && done.stderr.is_empty(), "{done:?}");
-            String::from_utf8(done.stdout).unwrap().trim().parse().unwrap_or(0)
+            assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+            String::from_utf8(output.stdout).unwrap().trim().parse().unwrap_or(0)
         };
-        let pauses: Vec<u32> = (1..=9).map(|round| pause("exit-code", 12 * round)).collect();
-        assert_eq!(pauses, [0, 0, 0, 1, 2, 4, 8, 10, 10]);
-        assert_eq!([pause("success", 110), pause("signal", 200)], [0, 0]);
+
+        let delays: Vec<u32> = (1..=9).map(|round| delay("exit-code", 12 * round)).collect();
+        assert_eq!(delays, [0, 0, 0, 1, 2, 4, 8, 10, 10]);
+        assert_eq!([delay("success", 110), delay("signal", 200)], [0, 0]);
     }
 }
 
@@ -115,9 +119,10 @@ fn systemd_understands_the_units() {
         let unit = unit.replace("ExecStart=thermidor ", &format!("ExecStart={} ", bin.display()));
         fs::write(dir.path().join(name), unit).unwrap();
     }
+
     let files = units().into_iter().map(|(name, _)| dir.path().join(name));
-    let done = Command::new("systemd-analyze").args(["verify", "--man=no"]).args(files).output().unwrap();
-    assert!(done.status.success() && done.stderr.is_empty(), "{done:?}");
+    let output = Command::new("systemd-analyze").args(["verify", "--man=no"]).args(files).output().unwrap();
+    assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
 }
 
 #[test]
@@ -132,12 +137,13 @@ fn a_removed_package_names_the_data_folder_of_the_unit() {
     let drop_in =
         format!("[Service]\nEnvironment=THERMIDOR_LOG=debug \"THERMIDOR_DATA={}\"\n", data.display());
     fs::write(drop_ins.join("override.conf"), drop_in).unwrap();
-    // On a tree of our own, in which no systemd runs.
+
+    // The script runs on a tree of our own, in which no systemd runs.
     let script = include_str!("../../../packaging/debian/postrm")
         .replace("/run/systemd", root.path().join("run").to_str().unwrap())
         .replace("/etc/systemd", root.path().to_str().unwrap());
-    let done = Command::new("/bin/sh").args(["-c", &script, "postrm", "remove"]).output().unwrap();
-    assert!(done.status.success(), "{done:?}");
-    let said = String::from_utf8(done.stdout).unwrap();
-    assert_eq!(said, format!("This radiator's data are still in {}.\n", data.display()));
+    let output = Command::new("/bin/sh").args(["-c", &script, "postrm", "remove"]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let stdout = String::from_utf8(output.stdout).unwrap();
+    assert_eq!(stdout, format!("This radiator's data are still in {}.\n", data.display()));
 }

@@ -42,9 +42,11 @@ impl Pair {
         own.header.size_bytes = size_bytes;
         let record = Volume { size_bytes, ..config(&[1, 2], &[1]) };
         let header = ImageHeader::new(name(), id_of(2), size_bytes);
+
         let mut primary = PrimaryFixture::try_new(record, own).unwrap();
         // No time passes during a session, so the device has to be idle before.
         primary.wait(1000);
+
         Self {
             primary,
             secondary: secondary_of(&header),
@@ -63,6 +65,7 @@ impl Pair {
         pair.run_session(u64::MAX);
         pair.primary.handle(PrimaryEvent::Answered(ProposalResult::Set(11)));
         assert!(pair.primary.active.in_sync().contains(&2));
+
         pair.primary.close(2);
         pair.primary.wait(1000);
         pair.primary.handle(PrimaryEvent::Answered(ProposalResult::Set(12)));
@@ -81,16 +84,16 @@ impl Pair {
         self.lacking.extend(0..extents);
     }
 
-    /// Runs a session that is cut after so many extents.
+    /// Runs a session that is cut after `extents` extents.
     fn run_until_cut(&mut self, extents: u64) {
         self.run_session(extents * EXTENT_BYTES);
         assert!(self.header.torn);
         self.primary.close(2);
     }
 
-    /// Runs a session until it has nothing more to do, or has carried so many bytes. The frame that exceeds them is lost.
-    fn run_session(&mut self, most_bytes: u64) {
-        let limit_bytes = self.transferred_bytes.saturating_add(most_bytes);
+    /// Runs a session until it is idle or has carried `bytes_max`. The frame that exceeds the limit is lost.
+    fn run_session(&mut self, bytes_max: u64) {
+        let limit_bytes = self.transferred_bytes.saturating_add(bytes_max);
         self.session += 1;
         self.primary.effects.clear();
         self.primary.handle(PrimaryEvent::Connected { replica: 2, session: 2 });
@@ -121,8 +124,8 @@ impl Pair {
         let event = SecondaryEvent::Frame { session: self.session, handle: self.handle, frame };
         let mut effects = VecDeque::from(self.secondary.handle(0, event));
         while let Some(effect) = effects.pop_front() {
-            let answer = match effect {
-                SecondaryEffect::Local(local) => self.on_disk(local).map(SecondaryEvent::Local),
+            let response = match effect {
+                SecondaryEffect::Local(local) => self.run_on_disk(local).map(SecondaryEvent::Local),
                 SecondaryEffect::Send { frame, .. } => {
                     self.transferred_bytes += postcard::to_vec(&frame).unwrap().len() as u64;
                     self.primary.receive(2, frame);
@@ -135,13 +138,13 @@ impl Pair {
                 }
                 SecondaryEffect::Close { .. } | SecondaryEffect::Failed { .. } => None,
             };
-            if let Some(event) = answer {
+            if let Some(event) = response {
                 effects.extend(self.secondary.handle(0, event));
             }
         }
     }
 
-    fn on_disk(&mut self, effect: LocalEffect) -> Option<LocalEvent> {
+    fn run_on_disk(&mut self, effect: LocalEffect) -> Option<LocalEvent> {
         match effect {
             LocalEffect::Store { id, op } => {
                 self.lacking.remove(&(op.offset / EXTENT_BYTES));
@@ -160,14 +163,15 @@ impl Pair {
         }
     }
 
-    /// Resyncs with a cut after so many extents of each session, and returns the number of cuts.
-    fn catch_up(&mut self, cut: Cut, every_extents: u64) -> u64 {
+    /// Resyncs with a cut after `extents_per_cut` extents of each session, and returns the number of cuts.
+    fn catch_up(&mut self, cut: Cut, extents_per_cut: u64) -> u64 {
         for cuts in 0..1000 {
-            self.run_session(every_extents * EXTENT_BYTES);
+            self.run_session(extents_per_cut * EXTENT_BYTES);
             if !self.header.torn {
                 assert!(self.lacking.is_empty(), "it ended without {:?}", self.lacking);
                 return cuts;
             }
+
             self.primary.close(2);
             if cut == Cut::Process {
                 self.secondary = secondary_of(&self.header);
@@ -179,10 +183,11 @@ impl Pair {
 
 #[test]
 fn a_catch_up_transfers_little_more_than_was_missed_however_often_it_is_cut() {
-    for (missed, every_extents) in [(100, 65), (1000, 650), (1000, 10)] {
+    for (missed, extents_per_cut) in [(100, 65), (1000, 650), (1000, 10)] {
         for cut in [Cut::Link, Cut::Process] {
             let mut pair = Pair::after_an_absence(missed);
-            let cuts = pair.catch_up(cut, every_extents);
+            let cuts = pair.catch_up(cut, extents_per_cut);
+
             let transferred = pair.transferred_bytes / EXTENT_BYTES;
             println!("{missed} MiB missed, {cuts} cuts of the {cut:?}: {transferred} MiB transferred");
             assert!(cuts > 0 && transferred <= missed * 12 / 10);
@@ -196,6 +201,7 @@ fn what_a_first_copy_reads_again_after_a_cut_does_not_grow_with_the_volume() {
         for cut in [Cut::Link, Cut::Process] {
             let mut pair = Pair::before_a_first_copy(extents);
             let cuts = pair.catch_up(cut, extents * 3 / 10);
+
             let again = pair.hashed_extents - extents;
             println!("{extents} MiB, {cuts} cuts of the {cut:?}: {again} MiB were read again");
             assert!(cuts == 3 && again <= read_again_max(cuts));
@@ -203,7 +209,7 @@ fn what_a_first_copy_reads_again_after_a_cut_does_not_grow_with_the_volume() {
     }
 }
 
-/// What a session may compare in vain: a checkpoint reaches the disk only with the next one.
+/// The most extents that may be compared twice, because a checkpoint reaches the disk only with the next one.
 fn read_again_max(cuts: u64) -> u64 {
     cuts * 2 * Limits::default().checkpoint_extents
 }
@@ -219,6 +225,7 @@ fn extents_that_were_rewritten_behind_the_checkpoint_are_not_read_again_after_ea
         pair.miss_writes(rewritten);
 
         let cuts = 1 + pair.catch_up(cut, 2_000);
+
         let again = pair.hashed_extents - extents - rewritten;
         println!("{rewritten} MiB rewritten, {cuts} cuts of the {cut:?}: {again} MiB were read again");
         assert!(cuts > 25 && again <= read_again_max(cuts));

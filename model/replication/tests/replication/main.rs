@@ -20,9 +20,9 @@ mod unreadable_scenarios;
 
 /// Decides the outcome of a crash.
 pub trait Chance {
-    /// True with this probability, in thousandths.
+    /// Returns true with this probability, in thousandths.
     fn permille(&mut self, of: u64) -> bool;
-    /// One of the items; `None` if there are none.
+    /// Returns one of the items, or `None` if there are none.
     fn pick<T: Copy>(&mut self, of: &[T]) -> Option<T>;
 }
 
@@ -49,17 +49,17 @@ impl Dice {
         z ^ (z >> 31)
     }
 
-    /// From `low` up to, but not including, `high`.
+    /// Returns a number from `low` up to, but not including, `high`.
     pub fn range(&mut self, low: u64, high: u64) -> u64 {
         low + self.next() % (high - low)
     }
 
-    /// True with this probability, in thousandths.
+    /// Returns true with this probability, in thousandths.
     pub fn permille(&mut self, of: u64) -> bool {
         self.next() % 1000 < of
     }
 
-    /// One of the items, all equally likely; `None` if there are none.
+    /// Returns one of the items, all equally likely, or `None` if there are none.
     pub fn pick<T: Copy>(&mut self, of: &[T]) -> Option<T> {
         if of.is_empty() { None } else { Some(of[(self.next() % of.len() as u64) as usize]) }
     }

@@ -36,15 +36,16 @@ impl Follower {
         image.header.size_bytes = size_bytes;
         let replica = SecondaryFixture { follower: Secondary::start(image, limits), handle: 0 };
         let mut follower = Self { replica, seq: 1, flushed: 0, marks_written: 0, sealed: 0..0 };
+
         let effects = follower.replica.hello_of(1, EPOCH, size_bytes);
-        follower.answer(&effects);
+        follower.carry_out(&effects);
         follower.receive(Frame::Begin { torn: false });
         follower.flush();
         follower
     }
 
-    /// Returns the frames that it sends meanwhile.
-    fn answer(&mut self, effects: &[SecondaryEffect]) -> Vec<Frame> {
+    /// Lets the disk complete `effects`, and returns the frames that the secondary sends meanwhile.
+    fn carry_out(&mut self, effects: &[SecondaryEffect]) -> Vec<Frame> {
         let mut frames = sent(effects);
         for effect in local(effects) {
             let next = self.replica.disk(match effect {
@@ -58,14 +59,14 @@ impl Follower {
                 }
                 other => panic!("{other:?}"),
             });
-            frames.extend(self.answer(&next));
+            frames.extend(self.carry_out(&next));
         }
         frames
     }
 
     fn receive(&mut self, frame: Frame) {
         let effects = self.replica.handle(1, frame);
-        self.answer(&effects);
+        self.carry_out(&effects);
     }
 
     /// Each flush reports that all replicas have the one before.
@@ -126,6 +127,7 @@ fn photos_from_two_writers_share_marks_and_only_the_holes_ahead_exceed_the_usual
             follower.fill(first..first + 3);
             follower.flush();
         }
+
         assert!(follower.marks_written as u64 <= 4 + photos / 6, "{}", follower.marks_written);
         let Limits { marked_max, marked_ahead_max, .. } = Limits::default();
         assert!(follower.marked().len() <= marked_max + marked_ahead_max as usize);
@@ -152,9 +154,11 @@ fn nothing_is_marked_beyond_the_end_of_the_device() {
 fn a_declined_extent_is_marked_and_noted_only_for_a_write() {
     let mut follower = Follower::large();
     follower.sealed = 2..4;
+
     follower.fill([0]);
     assert_eq!(follower.marked(), [0, 1, 4]);
     assert_eq!(follower.noted(), [0, 1, 4]);
+
     follower.fill([1, 2]);
     assert_eq!(follower.marked()[..4], [0, 1, 2, 4]);
     assert_eq!(follower.noted(), follower.marked());
@@ -215,8 +219,9 @@ fn the_next_epoch_compares_only_what_may_not_be_durable_on_all_members() {
     let mut follower = Follower::new(16, 0);
     follower.write_and_flush(0..10);
     assert_eq!(follower.marked().len(), 10);
+
     let effects = follower.replica.hello(2, EPOCH + 1);
-    let frames = follower.answer(&effects);
+    let frames = follower.carry_out(&effects);
     assert!(matches!(&frames[..], [Frame::Present { marked, .. }] if marked == &[9]), "{frames:?}");
 }
 
@@ -224,8 +229,9 @@ fn the_next_epoch_compares_only_what_may_not_be_durable_on_all_members() {
 fn a_replica_that_becomes_primary_keeps_only_what_may_not_be_durable_on_all_members() {
     let mut follower = Follower::new(16, 0);
     follower.write_and_flush(0..10);
+
     let effects = follower.replica.follower.retire();
-    follower.answer(&effects);
+    follower.carry_out(&effects);
     assert!(follower.replica.follower.is_idle());
     assert_eq!(follower.marked(), [9]);
 }
@@ -234,8 +240,10 @@ fn a_replica_that_becomes_primary_keeps_only_what_may_not_be_durable_on_all_memb
 fn a_replica_whose_disk_was_full_at_a_new_epoch_writes_nothing_when_it_retires() {
     let mut follower = Follower::new(16, 0);
     follower.write_and_flush(0..10);
+
     let effects = local(&follower.replica.hello(2, EPOCH + 1));
     assert!(matches!(&effects[..], [LocalEffect::SaveHeader { .. }]), "{effects:?}");
+
     follower.replica.disk(LocalEvent::Full { error: "no space".into() });
     assert_eq!(follower.replica.follower.retire(), []);
     assert!(follower.replica.follower.is_idle());
@@ -247,16 +255,19 @@ fn the_time_that_a_slow_disk_takes_to_compare_marks_does_not_count_against_its_f
     primary.connect(2, image(2, &[4]));
     primary.write(0);
     primary.flush();
+
     let answer_pings = |primary: &mut PrimaryFixture, seconds: u64| {
         for _ in 0..seconds * 10 {
             primary.receive(2, Frame::Ack { frames: 0, durable: 0 });
             primary.wait(100);
         }
     };
+
     answer_pings(&mut primary, 4);
     primary.differ_in(2, []);
     answer_pings(&mut primary, 4);
     assert_eq!(primary.proposed(), []);
+
     answer_pings(&mut primary, 2);
     assert_eq!(primary.proposed().len(), 1, "it has not flushed for six seconds");
 }
@@ -269,9 +280,11 @@ fn adopts_a_map_during_a_mark(rules: Rules) -> bool {
     replica.disk(LocalEvent::HeaderSaved);
     replica.handle(1, Frame::Begin { torn: false });
     replica.handle(1, Frame::Map { line: 9, noted: [7].into_iter().collect(), replicas: None });
+
     replica.handle(1, Frame::Flush { seq: 5, all_durable: 0, everywhere: 0 });
     let marking = replica.handle(1, Frame::Op { seq: 6, op: write(3) });
     assert!(matches!(local(&marking)[..], [LocalEffect::Mark { .. }]));
+
     let adopts = |effects: Vec<SecondaryEffect>| {
         local(&effects).iter().any(|e| matches!(e, LocalEffect::SaveHeader { note, .. } if note == &[7]))
     };

@@ -43,7 +43,9 @@ pub fn config(replicas: &[NodeId], in_sync: &[NodeId]) -> Volume {
 /// A member's image, as the previous epoch left it.
 pub fn image(node: NodeId, marked: &[u64]) -> Image {
     let mut header = ImageHeader::new(name(), id_of(node), SIZE);
-    (header.promised, header.epoch, header.durable_seq) = (EPOCH - 1, EPOCH - 1, 40);
+    header.promised = EPOCH - 1;
+    header.epoch = EPOCH - 1;
+    header.durable_seq = 40;
     header.line = 1;
     let noted = marked.iter().copied().collect();
     header.past.asked_seq = 40;
@@ -61,33 +63,33 @@ pub struct PrimaryFixture {
     pub effects: Vec<PrimaryEffect>,
     /// Whether the disk leaves syncs unanswered.
     pub slow: bool,
-    next: u64,
+    last_request: u64,
 }
 
 impl PrimaryFixture {
     pub fn try_new(config: Volume, image: Image) -> Result<Self, CannotServe> {
         let limits = Limits { ring_bytes: 3 * 4096, ..Limits::default() };
         let (active, effects) = Primary::start(1, &name(), &config, image, 1_000_000, limits, 0)?;
-        let mut bench = Self { active, config, now_ms: 0, effects: vec![], slow: false, next: 1 };
-        bench.carry_out(effects);
-        Ok(bench)
+        let mut fixture = Self { active, config, now_ms: 0, effects: vec![], slow: false, last_request: 1 };
+        fixture.carry_out(effects);
+        Ok(fixture)
     }
 
     /// Primary on 1, with members 2 and 3 connected and in sync.
     pub fn of_three() -> Self {
-        let mut bench = Self::try_new(config(&[1, 2, 3], &[1, 2, 3]), image(1, &[])).unwrap();
+        let mut fixture = Self::try_new(config(&[1, 2, 3], &[1, 2, 3]), image(1, &[])).unwrap();
         for node in [2, 3] {
-            bench.connect(node, image(node, &[]));
-            bench.acknowledge(node);
+            fixture.connect(node, image(node, &[]));
+            fixture.acknowledge(node);
         }
-        bench.acknowledge(2);
-        bench.effects.clear();
-        bench
+        fixture.acknowledge(2);
+        fixture.effects.clear();
+        fixture
     }
 
     fn carry_out(&mut self, effects: Vec<PrimaryEffect>) {
         for effect in effects {
-            let answer = match &effect {
+            let response = match &effect {
                 PrimaryEffect::Local(LocalEffect::Store { id, .. }) => LocalEvent::Stored { id: *id },
                 PrimaryEffect::Local(LocalEffect::Mark { .. }) => LocalEvent::Marked { declined: vec![] },
                 PrimaryEffect::Local(LocalEffect::Sync { id, .. }) if !self.slow => {
@@ -99,8 +101,9 @@ impl PrimaryFixture {
                     continue;
                 }
             };
+
             self.effects.push(effect);
-            self.handle(PrimaryEvent::Local(answer));
+            self.handle(PrimaryEvent::Local(response));
         }
     }
 
@@ -114,23 +117,24 @@ impl PrimaryFixture {
         self.handle(PrimaryEvent::Tick);
     }
 
-    pub fn ask(&mut self, op: DeviceOp) -> u64 {
-        self.next += 1;
-        self.handle(PrimaryEvent::Device { request: self.next, op });
-        self.next
+    pub fn request(&mut self, op: DeviceOp) -> u64 {
+        self.last_request += 1;
+        self.handle(PrimaryEvent::Device { request: self.last_request, op });
+        self.last_request
     }
 
     pub fn write(&mut self, block: u64) -> u64 {
-        self.ask(DeviceOp::Change(write(block)))
+        self.request(DeviceOp::Change(write(block)))
     }
 
     pub fn flush(&mut self) -> u64 {
-        self.ask(DeviceOp::Flush)
+        self.request(DeviceOp::Flush)
     }
 
-    /// A replica's session has the number of its radiator.
+    /// Connects a replica. Its session has the number of its radiator.
     pub fn connect(&mut self, node: NodeId, image: Image) {
         self.handle(PrimaryEvent::Connected { replica: node, session: node });
+
         let marked = image.marked.into_iter().collect();
         let noted = image.noted.into_iter().collect();
         let past = Some(image.header.past);
@@ -154,11 +158,11 @@ impl PrimaryFixture {
 
     /// All frames sent to a replica so far.
     pub fn sent(&self, node: NodeId) -> Vec<Frame> {
-        let to = |effect: &PrimaryEffect| match effect {
+        let select = |effect: &PrimaryEffect| match effect {
             PrimaryEffect::Send { replica, frame, .. } if *replica == node => Some(frame.clone()),
             _ => None,
         };
-        self.effects.iter().filter_map(to).collect()
+        self.effects.iter().filter_map(select).collect()
     }
 
     pub fn last_flush(&self, node: NodeId) -> u64 {
@@ -166,25 +170,25 @@ impl PrimaryFixture {
         self.sent(node).into_iter().filter_map(flush).next_back().unwrap_or(0)
     }
 
-    /// The replica has stored everything that it received, and made it durable up to the last flush.
+    /// Reports that the replica has stored everything that it received, and made it durable up to the last flush.
     pub fn acknowledge(&mut self, node: NodeId) {
         let durable = self.last_flush(node);
         self.receive(node, Frame::Ack { frames: 1000, durable });
     }
 
     pub fn replies(&self, request: u64) -> Vec<bool> {
-        let to = |effect: &PrimaryEffect| match effect {
+        let select = |effect: &PrimaryEffect| match effect {
             PrimaryEffect::Reply { request: r, ok } if *r == request => Some(*ok),
             _ => None,
         };
-        self.effects.iter().filter_map(to).collect()
+        self.effects.iter().filter_map(select).collect()
     }
 
     pub fn proposed(&self) -> Vec<Command> {
-        let of = |effect: &PrimaryEffect| {
+        let select = |effect: &PrimaryEffect| {
             if let PrimaryEffect::Propose(command) = effect { Some(command.clone()) } else { None }
         };
-        self.effects.iter().filter_map(of).collect()
+        self.effects.iter().filter_map(select).collect()
     }
 
     pub fn fenced(&self) -> Option<String> {

@@ -16,7 +16,7 @@ impl SecondaryFixture {
         Self { follower: Secondary::start(image, Limits::default()), handle: 0 }
     }
 
-    /// A new epoch, with a device of the usual size, and its stream have begun.
+    /// Returns a secondary that has begun a new epoch and its stream, with a device of the usual size.
     pub fn following(image: Image, torn: bool) -> Self {
         let mut replica = Self::new(image);
         replica.hello(1, EPOCH);
@@ -39,7 +39,7 @@ impl SecondaryFixture {
         self.hello_of(session, epoch, SIZE)
     }
 
-    /// A `Hello` with a device of this size.
+    /// Delivers a `Hello` for a device of this size.
     pub fn hello_of(&mut self, session: u64, epoch: u64, size_bytes: u64) -> Vec<SecondaryEffect> {
         let version = WIRE_VERSION;
         let volume = name();

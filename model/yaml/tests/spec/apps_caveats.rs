@@ -16,6 +16,7 @@ fn read_for(state: &State, apps: &str, files: Files<'_>) -> Result<(HomeSpec, St
         let found = files.iter().find(|(name, _)| *name == path);
         found.map(|(_, text)| text.to_string()).ok_or_else(|| FileError::Missing("it is not there".into()))
     };
+
     let destination = Destination {
         state: Some(state),
         is_home_unknown: false,
@@ -42,7 +43,7 @@ fn upgraded_home_with(apps: &str, files: Files<'_>) -> State {
 }
 
 fn caveats(spec: &HomeSpec, app: &str) -> Vec<Caveat> {
-    Vec::from_iter(spec.services[app].app.as_ref().unwrap().caveats.iter().copied())
+    spec.services[app].app.as_ref().unwrap().caveats.iter().copied().collect()
 }
 
 fn source(spec: &HomeSpec, app: &str) -> MountSource {
@@ -100,8 +101,8 @@ fn apps_that_mount_one_folder_share_it_for_as_long_as_one_of_them_is_left() {
     assert_eq!(source(spec, "two"), shared("shared", "folder/in"));
     assert_eq!(spec.volumes["shared"].size_bytes, 40 << 30);
 
-    let (again, said) = read_for(&state, apps, SHARING).unwrap();
-    assert!(said.is_empty() && difference(Some(spec), &again, &state).is_empty(), "{said}");
+    let (again, messages) = read_for(&state, apps, SHARING).unwrap();
+    assert!(messages.is_empty() && difference(Some(spec), &again, &state).is_empty(), "{messages}");
 
     let (alone, _) = read_for(&state, "two: ./two", SHARING).unwrap();
     assert_eq!(source(&alone, "two"), shared("shared", "folder/in"));
@@ -140,9 +141,9 @@ fn a_copy_of_what_another_app_keeps_on_the_radiator_is_refused() {
 fn copies_that_a_home_has_are_neither_merged_nor_hidden() {
     let apart = "one: ./one, two: { compose: ./two, accept: own-copies }";
     let state = upgraded_home_with(apart, SHARING);
-    let (spec, said) = read_for(&state, BOTH, SHARING).unwrap();
+    let (spec, messages) = read_for(&state, BOTH, SHARING).unwrap();
     assert!(difference(state.spec(), &spec, &state).is_empty() && spec.groups().is_empty());
-    assert!(said.contains("each have their own copy of shared"), "{said}");
+    assert!(messages.contains("each have their own copy of shared"), "{messages}");
     assert_eq!(caveats(&spec, "two"), [Caveat::OwnCopies]);
 
     let state = home_with("one: ./one", SHARING);
@@ -153,8 +154,8 @@ fn copies_that_a_home_has_are_neither_merged_nor_hidden() {
 
     let (sharing, _) = read_for(&state, &format!("{BOTH}, {line}"), SHARING).unwrap();
     let changes = difference(state.spec(), &sharing, &state);
-    let words = "without its own copy, which stays at outside/1/shared";
-    assert!(changes.changes.iter().any(|it| it.loses && it.consequence.contains(words)), "{changes}");
+    let expected = "without its own copy, which stays at outside/1/shared";
+    assert!(changes.changes.iter().any(|it| it.loses && it.consequence.contains(expected)), "{changes}");
 }
 
 #[test]
@@ -170,8 +171,8 @@ fn a_volume_a_data_file_or_a_folder_around_a_project_is_refused_and_a_configurat
         let files = [("one/compose.yaml", one.as_str()), ("two/compose.yaml", two.as_str())];
         let read = read_for(&joined(1), BOTH, &files);
         assert_eq!(read.is_err(), is_refused, "{one}");
-        let said = read.map_or_else(|errors| errors, |(_, notices)| notices);
-        assert!(said.contains("each have their own copy"), "{said}");
+        let (Ok((_, messages)) | Err(messages)) = read;
+        assert!(messages.contains("each have their own copy"), "{messages}");
     }
 }
 
@@ -180,7 +181,7 @@ fn a_network_of_the_machine_a_dropped_login_and_a_written_env_file_are_refused_u
     let external = service("") + "networks: { default: { name: vpn, external: true } }";
     let login = service("expose: [ 80 ], labels: [ traefik.http.routers.a.middlewares=login@file ]");
     let written = service("env_file: .env, volumes: [ './.env:/app/.env' ]");
-    for (compose, keys, caveat, words) in [
+    for (compose, keys, caveat, expected) in [
         (&written, "size: 1g", Caveat::FixedEnvFile, "may change at every start"),
         (&external, "size: 1g", Caveat::NoVpn, "bypass the VPN"),
         (&login, "web: wiki.lan", Caveat::NoMiddlewares, "lacks the middleware login@file"),
@@ -191,13 +192,16 @@ fn a_network_of_the_machine_a_dropped_login_and_a_written_env_file_are_refused_u
         let accepting = format!("wiki: {{ compose: ./wiki, {keys}, {line} }}");
 
         let errors = read_for(&joined(1), &plain, &files).unwrap_err();
-        assert!(errors.contains(words) && errors.contains(&line), "{errors}");
-        let (accepted, said) = read_for(&joined(1), &accepting, &files).unwrap();
-        assert!(!said.contains(words) && caveats(&accepted, "wiki").is_empty(), "{said}");
+        assert!(errors.contains(expected) && errors.contains(&line), "{errors}");
+        let (accepted, messages) = read_for(&joined(1), &accepting, &files).unwrap();
+        assert!(!messages.contains(expected) && caveats(&accepted, "wiki").is_empty(), "{messages}");
 
         let state = upgraded_home_with(&accepting, &files);
-        let (unchanged, said) = read_for(&state, &plain, &files).unwrap();
-        assert!(said.contains(words) && difference(state.spec(), &unchanged, &state).is_empty(), "{said}");
+        let (unchanged, messages) = read_for(&state, &plain, &files).unwrap();
+        assert!(
+            messages.contains(expected) && difference(state.spec(), &unchanged, &state).is_empty(),
+            "{messages}"
+        );
         assert_eq!(caveats(&unchanged, "wiki"), [caveat]);
         assert!(difference(Some(&unchanged), &accepted, &state).to_string().contains(caveat.as_str()));
     }
@@ -230,6 +234,7 @@ fn a_new_site_of_a_service_is_refused_while_its_labels_have_a_login() {
         let destination = Destination { state: Some(state), is_home_unknown: false, is_file: &|_| false };
         parse_for(destination, &text, "home.yaml", &BTreeMap::new(), &thermidor_yaml::no_files)
     };
+
     let listed = "labels: [ traefik.http.routers.a.middlewares=login@file ]";
     let mapped = "labels: { traefik.http.routers.a.middlewares: login@file }";
     for labels in [listed, mapped] {

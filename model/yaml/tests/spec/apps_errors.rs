@@ -4,19 +4,19 @@ use super::apps::{Files, read, service};
 use proptest::prelude::*;
 
 /// Checks that there is exactly one error, which begins with `start`.
-fn one(lines: &str, files: Files<'_>, start: &str, words: &str) {
-    let errors = read(lines, files).expect_err(words);
+fn assert_one_error(lines: &str, files: Files<'_>, start: &str, expected: &str) {
+    let errors = read(lines, files).expect_err(expected);
     let shown = errors.to_string();
     assert!(
-        errors.problems.len() == 1 && shown.starts_with(start) && shown.contains(words),
-        "{words}: {shown}"
+        errors.problems.len() == 1 && shown.starts_with(start) && shown.contains(expected),
+        "{expected}: {shown}"
     );
 }
 
 #[test]
 fn what_a_part_cannot_have() {
     let top = "networks: { lan: { driver: macvlan } }\nvolumes: { v: { driver: rclone } }\nsecrets: { s: { external: true } }\n";
-    for (keys, line, words) in [
+    for (keys, line, expected) in [
         ("imgae: y", 2, "did you mean `image`?"),
         ("volumes: [ '/var/run/docker.sock:/s' ]", 2, "docker_socket: root-on-every-radiator"),
         (r"volumes: [ 'C:\data:/d' ]", 2, "is a path of Windows"),
@@ -42,11 +42,11 @@ fn what_a_part_cannot_have() {
         ("secrets: [ s ]", 5, "only Swarm"),
     ] {
         let compose = service(keys) + top;
-        one(
+        assert_one_error(
             "apps: { wiki: wiki }",
             &[("wiki/compose.yaml", &compose)],
             &format!("wiki/compose.yaml:{line}:"),
-            words,
+            expected,
         );
     }
 }
@@ -59,17 +59,18 @@ fn a_sealed_secret_is_only_a_whole_variable() {
     {
         let compose = service(keys);
         let files = [("wiki/compose.yaml", compose.as_str()), ("wiki/a.env", "URL=a$DB")];
-        one(lines, &files, "wiki/compose.yaml:2:", "`secret:db` can't be used here");
+        assert_one_error(lines, &files, "wiki/compose.yaml:2:", "`secret:db` can't be used here");
     }
+
     let forged = service(r#"environment: { P: "\0mail/marie\0" }"#);
-    one(lines, &[("wiki/compose.yaml", &forged)], "wiki/compose.yaml:2:", "NUL");
+    assert_one_error(lines, &[("wiki/compose.yaml", &forged)], "wiki/compose.yaml:2:", "NUL");
 }
 
 #[test]
 fn the_entry_in_home_yaml() {
     let compose = service("ports: [ '80:80' ]");
     let files = [("wiki/compose.yaml", compose.as_str())];
-    for (keys, words) in [
+    for (keys, expected) in [
         ("profiles: [ ocr ]", "has no profile `ocr`"),
         ("host: [ /mnt ]", "no part mounts /mnt"),
         ("host: [ { path: /mnt, shared: true } ]", "no part mounts /mnt"),
@@ -88,16 +89,27 @@ fn the_entry_in_home_yaml() {
         ("replicas: 2", "1 radiator is declared"),
         ("sise: 1g", "did you mean `size`?"),
     ] {
-        one(&format!("apps: {{ wiki: {{ compose: wiki, {keys} }} }}"), &files, "home.yaml:4:", words);
+        assert_one_error(
+            &format!("apps: {{ wiki: {{ compose: wiki, {keys} }} }}"),
+            &files,
+            "home.yaml:4:",
+            expected,
+        );
     }
-    one("apps: { wiki: wikki }", &files, "home.yaml:4:15:", "neither a Compose file nor a folder");
-    one(
+
+    assert_one_error(
+        "apps: { wiki: wikki }",
+        &files,
+        "home.yaml:4:15:",
+        "neither a Compose file nor a folder",
+    );
+    assert_one_error(
         "apps: { wiki: wiki }\nservices: { wiki: { image: x } }",
         &files,
         "home.yaml:4:9:",
         "and of a service",
     );
-    one("apps: { wiki: wiki }\nvolumes: { wiki: }", &files, "home.yaml:4:9:", "and of a volume");
+    assert_one_error("apps: { wiki: wiki }\nvolumes: { wiki: }", &files, "home.yaml:4:9:", "and of a volume");
 }
 
 #[test]
@@ -106,8 +118,13 @@ fn two_apps_do_not_share_a_port_of_one_protocol() {
     let udp = service("ports: [ '53-54:53-54/udp' ]");
     let files = [("t.yml", tcp.as_str()), ("t2.yml", tcp.as_str()), ("u.yml", udp.as_str())];
     assert!(read("apps: { a: t.yml, b: u.yml }", &files).is_ok());
-    one("apps: { a: t.yml, b: t2.yml }", &files, "t2.yml:2:", "a publishes 53 here: t.yml:2:");
-    one("apps: { a: u.yml, b: u.yml }", &files, "home.yaml:4:", "UDP port 53 is published by a and by b");
+    assert_one_error("apps: { a: t.yml, b: t2.yml }", &files, "t2.yml:2:", "a publishes 53 here: t.yml:2:");
+    assert_one_error(
+        "apps: { a: u.yml, b: u.yml }",
+        &files,
+        "home.yaml:4:",
+        "UDP port 53 is published by a and by b",
+    );
     assert!(read("apps: { a: t.yml, b: { compose: t2.yml, ports: { 53-54: 5300 } } }", &files).is_ok());
 }
 
@@ -125,9 +142,19 @@ fn an_error_is_shown_with_the_text_of_its_file() {
         .render(false);
     assert!(shown.contains("[w/.env:2:1]") && !shown.contains("hunter"), "{shown}");
 
-    one("apps: { w: c.yml }", &[("c.yml", "```yaml\nservices:\n```\n")], "c.yml:1:1:", "``` lines");
-    one("apps: { w: c.yml }", &[("c.yml", "services:\n  a: {}\n\tb: {}\n")], "c.yml:3:", "tabs");
-    one("apps: { w: c.yml }", &[("c.yml", "include: [ c.yml, c.yml ]\n")], "c.yml:1:", "in a circle");
+    assert_one_error(
+        "apps: { w: c.yml }",
+        &[("c.yml", "```yaml\nservices:\n```\n")],
+        "c.yml:1:1:",
+        "``` lines",
+    );
+    assert_one_error("apps: { w: c.yml }", &[("c.yml", "services:\n  a: {}\n\tb: {}\n")], "c.yml:3:", "tabs");
+    assert_one_error(
+        "apps: { w: c.yml }",
+        &[("c.yml", "include: [ c.yml, c.yml ]\n")],
+        "c.yml:1:",
+        "in a circle",
+    );
 }
 
 #[test]
@@ -136,7 +163,7 @@ fn an_alias_bomb_is_cut_short() {
     for i in 1..12 {
         text.push_str(&format!("x-{i}: &a{i} [{}]\n", vec![format!("*a{}", i - 1); 10].join(", ")));
     }
-    one("apps: { w: c.yml }", &[("c.yml", &text)], "c.yml:", "too large");
+    assert_one_error("apps: { w: c.yml }", &[("c.yml", &text)], "c.yml:", "too large");
 }
 
 const SEED: &str = "x-a: &a { image: é }\nservices:\n  a:\n    <<: *a\n    ports: [ '1-3:4-6/udp', { target: 1 } ]\n    \
@@ -157,6 +184,7 @@ proptest! {
             chars.splice(at..end, added.chars());
         }
         let text: String = chars.into_iter().collect();
+
         if let Err(errors) = read("apps: { w: c.yml }", &[("c.yml", &text)]) {
             let first_line = errors.problems[0].message.lines().next().unwrap_or_default();
             prop_assert!(errors.render(false).contains(first_line));
@@ -175,10 +203,11 @@ fn a_variable_that_is_not_set_mounts_nothing_of_the_system() {
         ("'v:/media'", "/"),
     ] {
         let compose = service(&format!("volumes: [ {mount} ]")) + volume;
-        let words = format!("${{MEDIA}} is not set, so this would mount {path} of the radiator");
-        one(lines, &[("w/compose.yaml", &compose)], "w/compose.yaml:2:", &words);
+        let expected = format!("${{MEDIA}} is not set, so this would mount {path} of the radiator");
+        assert_one_error(lines, &[("w/compose.yaml", &compose)], "w/compose.yaml:2:", &expected);
         assert!(read(lines, &[("w/compose.yaml", &compose), ("w/.env", "MEDIA=\n")]).is_ok(), "{mount}");
     }
+
     let meant = service("volumes: [ '${A:-}/proc:/p', '/sys:/s$A', '${A}/films:/f' ]");
     assert!(read(lines, &[("w/compose.yaml", &meant)]).is_ok());
 }
@@ -186,25 +215,41 @@ fn a_variable_that_is_not_set_mounts_nothing_of_the_system() {
 #[test]
 fn the_example_of_a_missing_env_file_is_named() {
     let lines = "apps: { w: w }";
-    let words = "there is no .env, but w/.env.example";
+    let expected = "there is no .env, but w/.env.example";
     for keys in ["user: '${A:?}'", "volumes: [ '$A/:/a' ]", "volumes: [ '$A:/a' ]"] {
-        one(lines, &[("w/compose.yaml", &service(keys)), ("w/.env.example", "")], "w/compose.yaml:2:", words);
+        assert_one_error(
+            lines,
+            &[("w/compose.yaml", &service(keys)), ("w/.env.example", "")],
+            "w/compose.yaml:2:",
+            expected,
+        );
     }
-    let is_said = |keys: &str, other: &str| {
+
+    let is_mentioned = |keys: &str, other: &str| {
         let compose = service(keys);
         let files = [("w/compose.yaml", compose.as_str()), ("w/.env.example", ""), (other, "")];
-        read(lines, &files).unwrap().1.iter().any(|notice| notice.message.contains(words))
+        read(lines, &files).unwrap().1.iter().any(|notice| notice.message.contains(expected))
     };
-    assert!(is_said("user: $A", "w/README"));
-    assert!(!is_said("user: $A", "w/.env") && !is_said("user: a", "w/README"));
+    assert!(is_mentioned("user: $A", "w/README"));
+    assert!(!is_mentioned("user: $A", "w/.env") && !is_mentioned("user: a", "w/README"));
 }
 
 #[test]
 fn a_mistaken_entry_is_shown_the_right_form() {
     let compose = service("");
     let files = [("w/compose.yaml", compose.as_str())];
-    one("apps: { w: ./w/docker-compose.yml }", &files, "home.yaml:4:", "did you mean `w/compose.yaml`?");
-    one("apps: { w: { compose: w, ports: [ '8082:80' ] } }", &files, "home.yaml:4:", "{ 8080: 8082 }");
+    assert_one_error(
+        "apps: { w: ./w/docker-compose.yml }",
+        &files,
+        "home.yaml:4:",
+        "did you mean `w/compose.yaml`?",
+    );
+    assert_one_error(
+        "apps: { w: { compose: w, ports: [ '8082:80' ] } }",
+        &files,
+        "home.yaml:4:",
+        "{ 8080: 8082 }",
+    );
 }
 
 #[test]
@@ -214,6 +259,7 @@ fn variables_stop_expanding_at_their_limit() {
     let in_many_values = format!("services: {{ a: {{ image: x, command: [{}] }} }}", "$BIG, ".repeat(20_000));
     let in_many_lines: String = (0..20_000).map(|n| format!("A{n}=$BIG\n")).collect();
     let plain = "services: { a: { image: x } }".to_owned();
+
     for (compose, env) in
         [(in_one_value, big.clone()), (in_many_values, big.clone()), (plain, big + &in_many_lines)]
     {

@@ -38,22 +38,26 @@ fn inactive_parts_use_what_the_app_has_and_change_nothing_of_it() {
     ];
     let lines =
         inactive.map(|(name, keys)| format!("  {name}: {{ image: x, profiles: [ tools ], {keys} }}\n"));
-    let (mut wiki, said) = app(&format!("{active}{}", lines.concat()));
+
+    let (mut wiki, messages) = app(&format!("{active}{}", lines.concat()));
     assert_eq!(Vec::from_iter(wiki.on_demand.keys()), ["cli", "init"]);
     for name in ["wrong", "root", "outside", "circle"] {
-        assert!(said.contains(&format!("{name} (`profiles: [ tools ]`")), "{said}");
+        assert!(messages.contains(&format!("{name} (`profiles: [ tools ]`")), "{messages}");
     }
+
     assert_eq!(
         wiki.on_demand["cli"].mounts[0].source,
         MountSource::Volume { at: "folder/data/keys".into(), seed: false }
     );
     assert_eq!(wiki.on_demand["init"].mounts, wiki.parts["a"].mounts);
     assert_eq!(wiki.jobs_before("cli"), ["init"]);
+
     for (state, waits) in [(PartState::Starts, true), (PartState::Runs, false)] {
         let reports =
             BTreeMap::from([("a".to_owned(), PartReport { state, detail: String::new(), ends: 0 })]);
         assert_eq!(wiki.unmet_dependency("init", &reports).is_some(), waits);
     }
+
     wiki.on_demand.clear();
     assert_eq!(wiki, app(&active).0);
 }
@@ -62,8 +66,9 @@ fn inactive_parts_use_what_the_app_has_and_change_nothing_of_it() {
 fn the_proposed_line_publishes_ports_of_several_addresses() {
     let compose = service("ports: [ '80:80', '10.0.0.1:80:81', '10.0.0.2:80:82', '10.0.0.2:90-91:90-91' ]");
     let line = r#"ports: { "10.0.0.1:80": 8001, "10.0.0.2:80": 8002, 90-91: 90 }"#;
-    let (_, said) = app(&compose);
-    assert!(said.contains(line), "{said}");
+    let (_, messages) = app(&compose);
+    assert!(messages.contains(line), "{messages}");
+
     let (wiki, _) = app_with(line, &[("wiki/compose.yaml", &compose)]);
     let ports = Vec::from_iter(wiki.ports().map(|(_, port)| (port.published, port.target)));
     assert_eq!(ports, [(80, 80), (8001, 81), (8002, 82), (90, 90), (91, 91)]);
@@ -89,12 +94,15 @@ fn an_external_volume_stays_on_its_nas_unless_the_app_has_data_for_it() {
     let mut first = written.clone();
     let mut elsewhere = written.clone();
     let mut with_data = written.clone();
+
     assert_eq!(first.adopt_nas_volumes(&shares, None, &BTreeMap::new()), ["films"]);
     assert!(
         first.contents.is_empty() && matches!(first.parts["a"].mounts[0].source, MountSource::Remote { .. })
     );
+
     elsewhere.adopt_nas_volumes(&BTreeMap::new(), Some(&first), &BTreeMap::new());
     assert_eq!(elsewhere, first);
+
     with_data.adopt_nas_volumes(
         &shares,
         None,
@@ -109,8 +117,9 @@ fn the_proposed_line_pulls_an_image_that_can_be_built() {
         ("wiki/compose.yaml", "services: { a: { image: maker/wiki, build: . } }"),
         ("wiki/Dockerfile", "FROM x"),
     ];
-    let (built, said) = app_with("", &files);
-    assert!(built.parts["a"].build.is_some() && said.contains("`pull: [ a ]`"), "{said}");
+    let (built, messages) = app_with("", &files);
+    assert!(built.parts["a"].build.is_some() && messages.contains("`pull: [ a ]`"), "{messages}");
+
     let (pulled, _) = app_with("pull: [ a ]", &files);
     assert!(pulled.parts["a"].build.is_none());
     assert_eq!(pulled.parts["a"].image.as_deref(), Some("maker/wiki"));
@@ -121,10 +130,11 @@ fn the_proposed_line_pulls_an_image_that_can_be_built() {
 fn the_proposed_line_adds_the_build_and_files_of_an_inactive_part() {
     let compose =
         service("") + "  setup: { build: ./setup, profiles: [ setup ], volumes: [ './roles:/roles:ro' ] }\n";
-    let (without, said) = app(&compose);
+    let (without, messages) = app(&compose);
     assert!(without.on_demand.is_empty() && without.contents.is_empty());
-    assert!(said.contains("`on_demand: [ setup ]`"), "{said}");
-    assert!(said.contains("add setup to its `profiles:`"), "{said}");
+    assert!(messages.contains("`on_demand: [ setup ]`"), "{messages}");
+    assert!(messages.contains("add setup to its `profiles:`"), "{messages}");
+
     let (with, _) = app_with("on_demand: [ setup ]", &[("wiki/compose.yaml", &compose)]);
     assert!(with.on_demand["setup"].build.is_some() && with.contents["folder/roles"].read_only);
     assert_eq!(with.parts, without.parts);
@@ -134,9 +144,10 @@ fn the_proposed_line_adds_the_build_and_files_of_an_inactive_part() {
 fn ties_to_the_old_server_are_named() {
     let compose = service("extra_hosts: [ 'auth:192.168.1.9', 'db:host-gateway' ]")
         + "networks: { default: { ipam: { config: [ { subnet: 192.168.0.0/16 } ] } } }";
-    let (wiki, said) = app(&compose);
-    assert!(said.contains("overlap the LAN"), "{said}");
+    let (wiki, messages) = app(&compose);
+    assert!(messages.contains("overlap the LAN"), "{messages}");
     assert!(!app(&compose.replace("/16", "/24")).1.contains("overlap"));
+
     let all = differences_from_compose(&wiki, &ServiceSpec::bare()).join("\n");
     assert!(all.contains("`extra_hosts`") && all.contains("there with `place: "), "{all}");
 }
@@ -156,6 +167,7 @@ fn a_subpath_of_a_share_is_appended_to_its_device() {
         service("volumes: [ { type: volume, source: nas, target: /a, volume: { subpath: ./b/c } } ]")
             + &format!("volumes: {{ nas: {{ driver_opts: {{ type: {kind}, device: '{device}' }} }} }}")
     };
+
     for (kind, device, whole) in [("nfs", ":/", ":/b/c"), ("cifs", "//nas/data", "//nas/data/b/c")] {
         let (wiki, _) = app(&compose(kind, device));
         let MountSource::Remote { name, options } = &wiki.parts["a"].mounts[0].source else {
@@ -163,6 +175,7 @@ fn a_subpath_of_a_share_is_appended_to_its_device() {
         };
         assert_eq!((name.as_str(), options["device"].as_str()), ("nas/b/c", whole));
     }
+
     let refused = read("apps: { wiki: ./wiki }", &[("wiki/compose.yaml", &compose("tmpfs", "tmpfs"))]);
     assert!(refused.unwrap_err().to_string().contains("`subpath` is refused"));
 }
@@ -171,9 +184,10 @@ fn a_subpath_of_a_share_is_appended_to_its_device() {
 fn the_proposed_line_adds_the_default_network_for_an_inactive_part() {
     let compose =
         service("networks: [ own ]") + "  fix: { image: x, profiles: [ fix ] }\nnetworks: { own: {} }";
-    let (without, said) = app(&compose);
+    let (without, messages) = app(&compose);
     assert!(without.on_demand.is_empty() && !without.networks.contains_key("default"));
-    assert!(said.contains("`on_demand: [ fix ]`"), "{said}");
+    assert!(messages.contains("`on_demand: [ fix ]`"), "{messages}");
+
     let (with, _) = app_with("on_demand: [ fix ]", &[("wiki/compose.yaml", &compose)]);
     assert!(with.on_demand.contains_key("fix") && with.networks.contains_key("default"));
     assert_eq!(with.parts, without.parts);
@@ -181,15 +195,16 @@ fn the_proposed_line_adds_the_default_network_for_an_inactive_part() {
 
 #[test]
 fn an_env_file_that_a_part_can_write_gets_one_warning() {
-    let said = |keys: &str, mounts: &str| {
+    let notices_of = |keys: &str, mounts: &str| {
         let compose = service(&format!("volumes: [ {mounts} ]")) + "  b: { image: x, env_file: .env }\n";
         app_with(keys, &[("wiki/compose.yaml", &compose), ("wiki/.env", "")]).1
     };
-    let written = said("", "'./.env:/app/.env', './.env:/other'");
+
+    let written = notices_of("", "'./.env:/app/.env', './.env:/other'");
     assert_eq!(written.matches("can write to").count(), 1, "{written}");
     assert!(written.contains("`thermidor cp wiki/a:/app/.env /srv/home/wiki/.env`"), "{written}");
-    assert!(said("host: [ ./.env ]", "'./.env:/app/.env'").contains("from the app's radiator"));
-    assert!(!said("", "'./.env:/app/.env:ro', './other:/other'").contains("can write to"));
+    assert!(notices_of("host: [ ./.env ]", "'./.env:/app/.env'").contains("from the app's radiator"));
+    assert!(!notices_of("", "'./.env:/app/.env:ro', './other:/other'").contains("can write to"));
 }
 
 #[test]
@@ -198,6 +213,7 @@ fn a_loopback_port_is_opened_unless_its_number_is_taken() {
     let blog = service("ports: [ '82:80', '127.0.0.1:83:80' ]");
     let lines = "apps: { wiki: { compose: ./wiki, ports: { 84: none } }, blog: ./blog }";
     let (spec, notices) = read(lines, &[("wiki/compose.yaml", &wiki), ("blog/compose.yaml", &blog)]).unwrap();
+
     let opened = |spec: &HomeSpec| {
         let apps = spec.services.values().filter_map(|service| service.app.as_deref());
         Vec::from_iter(apps.flat_map(|app| &app.loopback_ports).map(|(_, it)| (it.published, it.target)))
@@ -222,6 +238,7 @@ fn heat_does_not_move_an_app_whose_only_storage_is_memory() {
     let with_store = |keys: &str| app(&(service(keys) + "  db: { image: 'valkey/valkey:7' }")).0;
     assert!(tie_reason(&with_store("")).unwrap().contains("memory of db"));
     assert_eq!(tie_reason(&with_store("volumes: [ './data:/data' ]")), None);
+
     let (bare, _) = app(&service(""));
     assert_eq!(tie_reason(&bare), None);
     assert!(
@@ -251,6 +268,7 @@ fn once_takes_only_jobs() {
         differences_from_compose(&app(compose).0, &ServiceSpec::bare()).join("\n").contains("`once:`")
     };
     assert!(!advises_once(&compose) && advises_once(&compose.replace("'no'", "'no', tmpfs: /work")));
+
     assert!(app_with("once: seed", &files).0.once.contains("seed"));
     for name in ["a", "unknown"] {
         let refused = read(&format!("apps: {{ wiki: {{ compose: ./wiki, once: {name} }} }}"), &files);
@@ -260,16 +278,17 @@ fn once_takes_only_jobs() {
 
 #[test]
 fn a_gpu_unmounted_data_and_watchtowers_label_are_named() {
-    let said = |line: &str, keys: &str| {
+    let differences = |line: &str, keys: &str| {
         let (wiki, _) = app_with(line, &[("wiki/compose.yaml", &service(keys))]);
         differences_from_compose(&wiki, &ServiceSpec::bare()).join("\n")
     };
-    assert!(said("", "gpus: all").contains("GPU") && !said("", "").contains("GPU"));
-    assert!(said("", "volumes: [ './logs:/logs' ]").contains("outside the mounts"));
+
+    assert!(differences("", "gpus: all").contains("GPU") && !differences("", "").contains("GPU"));
+    assert!(differences("", "volumes: [ './logs:/logs' ]").contains("outside the mounts"));
     let label = "labels: [ com.centurylinklabs.watchtower.enable=true ]";
-    assert!(said("", label).contains("auto_update"));
-    assert!(!said("auto_update: true", label).contains("auto_update"));
-    assert!(!said("", &label.replace("true", "false")).contains("auto_update"));
+    assert!(differences("", label).contains("auto_update"));
+    assert!(!differences("auto_update: true", label).contains("auto_update"));
+    assert!(!differences("", &label.replace("true", "false")).contains("auto_update"));
 }
 
 #[test]

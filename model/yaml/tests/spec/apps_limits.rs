@@ -2,7 +2,7 @@
 
 use super::apps::{read, service};
 
-/// Empty if the file is accepted. `$A` and the file `b` have 64 KiB each.
+/// Returns the errors of a file, or an empty text if it is accepted. `$A` and the file `b` have 64 KiB each.
 fn refusal(compose: &str) -> String {
     let env = format!("A=x\n{}", "A=$A$A\n".repeat(16));
     let other = "#".repeat(1 << 16);
@@ -18,6 +18,7 @@ fn what_a_few_words_multiply_has_a_limit() {
     let ranges: String = (1..=15).map(|first| format!("{first}-65535/udp, ")).collect();
     let ballast = format!("  z: {{ image: x, expose: [ {ranges} ] }}\n");
     assert_eq!(refusal(&(service("") + &copies + &ballast)), "");
+
     for compose in [
         service("ports: [ 1-65535 ]"),
         service("expose: [ 1-65535/udp ]"),
@@ -35,6 +36,7 @@ fn what_a_few_words_multiply_has_a_limit() {
 fn nested_anchors_and_long_keys_have_limits() {
     let anchors = format!("x-a: {}{}{}\n", "&a [".repeat(40), "a,".repeat(6000), "]".repeat(40));
     assert!(refusal(&(anchors + &service(""))).contains("too large or too deep"));
+
     let hosts = format!("extra_hosts: {{ ? {} : [ 192.0.2.1 ] }}", "a".repeat(2000));
     assert!(refusal(&service(&hosts)).contains("this key is longer than 1024 bytes"));
 }

@@ -12,14 +12,16 @@ fn each_project_has_its_own_variables() {
         ("wiki/.env", "\u{feff}OF_SHELL=file\nOWN=file\nGIVEN=file\n"),
         ("other.env", "OWN=other\n"),
     ];
-    let (app, said) = app_with("environment: { GIVEN: home, TYPO: x }", &files);
+
+    let (app, messages) = app_with("environment: { GIVEN: home, TYPO: x }", &files);
     assert_eq!(variables(&app.parts["a"]), "V=shell file home mywiki");
-    assert!(said.starts_with("home.yaml:4:9: ") && said.ends_with("TYPO"), "{said}");
+    assert!(messages.starts_with("home.yaml:4:9: ") && messages.ends_with("TYPO"), "{messages}");
+
     let (app, _) = app_with("env_file: ./other.env", &files);
     assert_eq!(variables(&app.parts["a"]), "V=shell other  mywiki");
 
-    let (app, said) = app_with("", &[("wiki/compose.yaml", &compose), (".env", "OF_SHELL=shell\n")]);
-    assert_eq!(variables(&app.parts["a"]), "V=   mywiki", "the home's .env is not the app's: {said}");
+    let (app, messages) = app_with("", &[("wiki/compose.yaml", &compose), (".env", "OF_SHELL=shell\n")]);
+    assert_eq!(variables(&app.parts["a"]), "V=   mywiki", "the home's .env is not the app's: {messages}");
 }
 
 #[test]
@@ -31,9 +33,10 @@ fn a_later_file_is_merged_by_the_rules_of_the_specification() {
         ports: !override [ '81:80' ]\n    dns: [ 8.8.8.8 ]\n    cap_add: [ A, B ]\n    user: !reset\n    \
         volumes: [ './c:/b/' ]\n    depends_on: !reset []\n  gone: !reset null\n";
     let files = [("wiki/compose.yaml", base), ("wiki/compose.override.yaml", over)];
-    let (merged, said) = app_with("", &files);
+
+    let (merged, messages) = app_with("", &files);
     let a = &merged.parts["a"];
-    assert_eq!((merged.parts.len(), said.as_str()), (1, ""));
+    assert_eq!((merged.parts.len(), messages.as_str()), (1, ""));
     assert_eq!(a.command.clone().unwrap(), ["three"]);
     assert_eq!(variables(a), "A=1 B=2");
     assert_eq!((a.ports.len(), a.ports[0].published, a.options.user.as_deref()), (1, 81, None));
@@ -68,8 +71,9 @@ fn paths_of_extended_and_included_files_begin_beside_them() {
         ("db/compose.yaml", "services:\n  db: { image: 'pg:$TAG', volumes: [ './data:/data' ] }\n"),
         ("db/.env", "TAG=17\n"),
     ];
-    let (app, said) = app_with("", &files);
-    assert_eq!(said, "");
+
+    let (app, messages) = app_with("", &files);
+    assert_eq!(messages, "");
     let images: Vec<_> = app.parts.values().map(|part| part.image.as_deref().unwrap()).collect();
     assert_eq!(images, ["x", "y", "pg:17"]);
     assert_eq!(variables(&app.parts["b"]), "A=1 B=own");
@@ -86,6 +90,7 @@ fn profiles_and_replicas_choose_the_parts() {
         let (app, _) = app_with(keys, &[("wiki/compose.yaml", compose), ("wiki/.env", env)]);
         (app.parts.keys().cloned().collect::<String>(), app.parts["a"].depends_on.len())
     };
+
     assert_eq!(parts("", ""), ("a".to_string(), 0));
     assert_eq!(parts("profiles: [ ocr ]", "COMPOSE_PROFILES=debug"), ("ab".to_string(), 1));
     assert_eq!(parts("", "COMPOSE_PROFILES=ocr"), ("ab".to_string(), 1));
@@ -98,6 +103,7 @@ fn instances_share_names_and_folders_but_not_ports_or_unnamed_volumes() {
     let (app, _) = app_with("", &[("wiki/compose.yaml", compose)]);
     assert_eq!(Vec::from_iter(app.parts.keys().cloned()), ["a", "a-2", "a-3", "b", "b-2"]);
     assert_eq!(Vec::from_iter(app.parts["b-2"].depends_on.keys().cloned()), ["a", "a-2", "a-3"]);
+
     let first = &app.parts["a"];
     let last = &app.parts["a-3"];
     assert_eq!(first.network, last.network);

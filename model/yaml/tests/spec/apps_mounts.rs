@@ -1,4 +1,4 @@
-//! Apps: where what they mount lies.
+//! Apps: where the data of each mount is kept.
 
 use super::apps::{app, app_with, read, service};
 use thermidor_model::spec::{AppSpec, Arrival, EnvValue, MountSource, Origin, SecretName};
@@ -26,35 +26,39 @@ fn mounting(keys: &str, paths: &[&str]) -> (AppSpec, String) {
     app_with(keys, &[("wiki/compose.yaml", &compose)])
 }
 
-fn of_paths(keys: &str, paths: &[&str]) -> Vec<String> {
+fn sources_of_paths(keys: &str, paths: &[&str]) -> Vec<String> {
     sources(&mounting(keys, paths).0, "a")
 }
 
 /// The sources of a part that mounts `now`, after it has run with `before`.
-fn after(before: &[&str], now: &[&str]) -> Result<Vec<String>, String> {
+fn sources_after(before: &[&str], now: &[&str]) -> Result<Vec<String>, String> {
     let settled = mounting("", before).0.contents.into_keys().map(|at| (at, Arrival::CopiedOnce)).collect();
     let whole = |path: &str| match path.strip_prefix('~') {
         Some(rest) => format!("/home/marie{rest}"),
         None => std::path::Path::new("/srv/home").join(path).display().to_string(),
     };
+
     let mut app = mounting("", now).0;
-    app.keep_places(&settled, &whole).map_err(|why| why.to_string())?;
+    app.keep_places(&settled, &whole).map_err(|error| error.to_string())?;
     Ok(sources(&app, "a"))
 }
 
 #[test]
 fn a_path_keeps_its_place_however_it_is_written_later() {
-    assert_eq!(after(&["./a"], &["/srv/home/wiki/a", "./b"]).unwrap(), ["folder/a", "folder/b"]);
-    assert_eq!(after(&["./a"], &["./a", "."]).unwrap(), ["folder/a", "folder"]);
-    assert_eq!(after(&["~/a"], &["/home/marie/a"]).unwrap(), ["paths/~/a"]);
-    assert_eq!(after(&["./a", ".."], &["./a", "./a/b"]).unwrap(), ["outside/1/wiki/a", "outside/1/wiki/a/b"]);
-    assert_eq!(after(&["./a", ".."], &["./a", ".."]).unwrap(), ["outside/1/wiki/a", "outside/1"]);
+    assert_eq!(sources_after(&["./a"], &["/srv/home/wiki/a", "./b"]).unwrap(), ["folder/a", "folder/b"]);
+    assert_eq!(sources_after(&["./a"], &["./a", "."]).unwrap(), ["folder/a", "folder"]);
+    assert_eq!(sources_after(&["~/a"], &["/home/marie/a"]).unwrap(), ["paths/~/a"]);
+    assert_eq!(
+        sources_after(&["./a", ".."], &["./a", "./a/b"]).unwrap(),
+        ["outside/1/wiki/a", "outside/1/wiki/a/b"]
+    );
+    assert_eq!(sources_after(&["./a", ".."], &["./a", ".."]).unwrap(), ["outside/1/wiki/a", "outside/1"]);
 }
 
 #[test]
 fn a_new_mount_that_would_hide_data_is_refused() {
     for outer in ["..", "/srv/home/wiki"] {
-        let refused = after(&["./a"], &["./a", outer]).unwrap_err();
+        let refused = sources_after(&["./a"], &["./a", outer]).unwrap_err();
         assert!(refused.contains("can't contain wiki/a, which has its data"), "{refused}");
     }
 }
@@ -71,17 +75,17 @@ fn folders_are_places_in_the_volume() {
         "paths/~/music",
         "paths/~/books",
     ];
-    assert_eq!(of_paths("", &paths), places);
+    assert_eq!(sources_of_paths("", &paths), places);
 }
 
 #[test]
 fn equal_and_nested_paths_stay_so() {
     assert_eq!(
-        of_paths("", &["./a", "../wiki/a", "/srv/home/wiki/a/b"]),
+        sources_of_paths("", &["./a", "../wiki/a", "/srv/home/wiki/a/b"]),
         ["folder/a", "folder/a", "folder/a/b"]
     );
-    assert_eq!(of_paths("", &["./a", ".."]), ["outside/1/wiki/a", "outside/1"]);
-    assert_eq!(of_paths("", &["~/a", "/home/marie/a/b"]), ["paths/~/a", "paths/~/a/b"]);
+    assert_eq!(sources_of_paths("", &["./a", ".."]), ["outside/1/wiki/a", "outside/1"]);
+    assert_eq!(sources_of_paths("", &["~/a", "/home/marie/a/b"]), ["paths/~/a", "paths/~/a/b"]);
 }
 
 #[test]
@@ -94,7 +98,8 @@ fn devices_sockets_and_the_system_are_no_folders_to_back_up() {
 #[test]
 fn the_system_and_what_host_names_stay_on_the_radiator() {
     let system = ["/", "/dev/dri", "/run/dbus", "/lib/modules", "/etc/passwd", "/var/log", "/tmp/a.sock"];
-    assert_eq!(of_paths("", &system), system.map(|path| format!("host {path}")));
+    assert_eq!(sources_of_paths("", &system), system.map(|path| format!("host {path}")));
+
     let others =
         ["/etc/localtime", "/etc/ntfy", "/var/log/wiki", "//var/run/docker.sock", "./in/a", "/mnt/films"];
     let keys = "host: [ ./in, /mnt ], docker_socket: root-on-every-radiator";
@@ -106,7 +111,8 @@ fn the_system_and_what_host_names_stay_on_the_radiator() {
         "host /srv/home/wiki/in/a",
         "host /mnt/films",
     ];
-    assert_eq!(of_paths(keys, &others), expected);
+    assert_eq!(sources_of_paths(keys, &others), expected);
+
     assert_eq!(
         sources(&app(&service("volumes: [ '/var/log/nginx:/l:ro' ]")).0, "a"),
         ["host /var/log/nginx"]
@@ -128,7 +134,7 @@ fn a_host_path_may_be_shared_and_without_the_new_keys_an_app_is_stored_as_before
 
 #[test]
 fn volumes_of_every_kind() {
-    let (app, said) = app(
+    let (app, messages) = app(
         "services:\n  a:\n    image: x\n    volumes:\n      - d:/d\n      - My_db.1:/db:nocopy\n      \
         - /var/cache\n      - { type: volume, source: d, target: /s, volume: { subpath: one } }\n      - old:/old\n      \
         - nas:/nas\n      - bound:/bound\n      - { type: tmpfs, target: /t, tmpfs: { size: 1k, mode: 01777 } }\n  \
@@ -136,6 +142,7 @@ fn volumes_of_every_kind() {
         old: { external: true }\n  nas: { driver_opts: { type: nfs, o: addr=nas, device: ':/films' } }\n  \
         bound: { driver: local, driver_opts: { type: none, o: bind, device: /mnt/a } }\n",
     );
+
     let expected = [
         "volumes/d seeded",
         "volumes/My_db.1",
@@ -150,7 +157,8 @@ fn volumes_of_every_kind() {
     for (at, name) in [("volumes/d", "wiki_d"), ("volumes/My_db.1", "db"), ("volumes/old", "old")] {
         assert_eq!(app.contents[at].origin, Origin::DockerVolume(name.into()));
     }
-    assert!(said.contains(": old; ") && said.contains("`thermidor import`"), "{said}");
+    assert!(messages.contains(": old; ") && messages.contains("`thermidor import`"), "{messages}");
+
     let of_b = sources(&app, "b");
     assert_eq!(of_b[0], "folder/own");
     assert_eq!(of_b[1..], expected[1..]);
@@ -170,6 +178,7 @@ fn configs_and_secrets_are_files() {
     let compose = service("configs: [ c ], secrets: [ f, { source: e, target: key } ]")
         + "configs: { c: { content: 'a $OF_SHELL' } }\nsecrets: { f: { file: ./f.txt }, e: { environment: KEY } }\n";
     let (app, _) = app_with("environment: { KEY: 'secret:key' }", &[("wiki/compose.yaml", &compose)]);
+
     assert_eq!(sources(&app, "a"), ["configs/c", "folder/f.txt", "secrets/e"]);
     let targets: Vec<&str> = app.parts["a"].mounts.iter().map(|mount| mount.path.as_str()).collect();
     assert_eq!(targets, ["/c", "/run/secrets/f", "/run/secrets/key"]);
@@ -181,8 +190,8 @@ fn configs_and_secrets_are_files() {
 #[test]
 fn a_folder_that_has_the_engines_socket_is_named_unless_the_app_may_use_that() {
     let paths = ["/", "/run/dbus", "/var/run/"];
-    let said = mounting("", &paths).1;
-    assert!(said.contains("Docker's socket lies in /, /var/run, so"), "{said}");
+    let messages = mounting("", &paths).1;
+    assert!(messages.contains("Docker's socket lies in /, /var/run, so"), "{messages}");
     assert!(!mounting("docker_socket: root-on-every-radiator", &paths).1.contains("socket lies"));
 }
 
@@ -197,6 +206,7 @@ fn the_socket_of_one_radiator_ties_the_app_to_it_and_brings_composes_names() {
             &files,
         )
     };
+
     for (value, is_tied) in [("{ root_on: salon }", true), ("root-on-every-radiator", false)] {
         let (spec, notices) = home(value).unwrap_or_else(|errors| panic!("{}", errors.render(false)));
         assert_eq!(spec.services["tool"].place.only.len(), usize::from(is_tied));
@@ -205,6 +215,7 @@ fn the_socket_of_one_radiator_ties_the_app_to_it_and_brings_composes_names() {
         assert_eq!(parts["web"].options.container_name.as_deref(), is_tied.then_some("wiki-web-1"));
         assert_eq!(parts["db"].options.container_name, None, "the tool has that name");
     }
+
     let errors = home("{ root_on: salon }, place: { never: salon }").unwrap_err();
     assert!(errors.render(false).contains("contradicts"));
 }
@@ -218,6 +229,7 @@ fn root_on_leaves_a_stack_folder_on_the_radiator() {
         let (app, _) = app_with(&format!("docker_socket: {socket}"), &[("wiki/compose.yaml", &compose)]);
         app.parts["a"].mounts.iter().all(|mount| !matches!(mount.source, MountSource::Host { .. }))
     };
+
     assert!(!is_replicated("{ root_on: salon }", "./data"));
     assert!(is_replicated("{ root_on: salon }", "/opt/stacks/data"));
     assert!(is_replicated("root-on-every-radiator", "./data"));
@@ -226,8 +238,8 @@ fn root_on_leaves_a_stack_folder_on_the_radiator() {
 #[test]
 fn auto_update_warns_of_folders_that_a_rollback_leaves_out() {
     let compose = service("volumes: [ '/mnt/db:/db', '/mnt/films:/films:ro', './data:/data' ]");
-    let said = |keys: &str| app_with(keys, &[("wiki/compose.yaml", &compose)]).1;
-    assert!(said("auto_update: true, host: /mnt").contains("update writes to /mnt/db;"));
-    assert!(!said("auto_update: true").contains("roll back"));
-    assert!(!said("host: /mnt").contains("roll back"));
+    let notices_of = |keys: &str| app_with(keys, &[("wiki/compose.yaml", &compose)]).1;
+    assert!(notices_of("auto_update: true, host: /mnt").contains("update writes to /mnt/db;"));
+    assert!(!notices_of("auto_update: true").contains("roll back"));
+    assert!(!notices_of("host: /mnt").contains("roll back"));
 }

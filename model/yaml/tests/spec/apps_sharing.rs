@@ -7,7 +7,7 @@ use thermidor_yaml::difference;
 
 const MEDIA: &str = r#"media: { folder: "./media" }"#;
 
-/// The apps `one` and `two` with further entries, and all notices or errors.
+/// Reads the apps `one` and `two` with the entries `more`, and returns all notices or errors.
 fn pair(one: &str, two: &str, more: &str) -> Result<(HomeSpec, String), String> {
     let files = [("one/compose.yaml", one), ("two/compose.yaml", two)];
     let (spec, notices) =
@@ -49,8 +49,10 @@ fn an_app_gets_the_settings_of_the_network_and_traefik_is_told_of_it() {
     let two = service("networks: [ default, proxy ], labels: [ traefik.enable=true ]")
         + "networks: { proxy: { external: true } }";
     let (spec, _) = pair(one, &two, "").unwrap();
-    let [one, two] =
-        ["one", "two"].map(|name| spec.on_shared_networks(spec.services[name].app.as_ref().unwrap()));
+
+    let shared_app = |name: &str| spec.on_shared_networks(spec.services[name].app.as_ref().unwrap());
+    let one = shared_app("one");
+    let two = shared_app("two");
     assert_eq!(one.networks["net"], two.networks["proxy"]);
     assert_eq!(two.networks["proxy"].subnets[0].ip_range.as_deref(), Some("172.30.0.128/25"));
     assert_eq!(two.parts["a"].options.labels["traefik.docker.network"], "proxy");
@@ -60,8 +62,8 @@ fn an_app_gets_the_settings_of_the_network_and_traefik_is_told_of_it() {
 
 #[test]
 fn mounts_in_a_declared_folder_are_shared() {
-    let (spec, said) = with_media(MEDIA).unwrap();
-    assert_eq!((said.as_str(), spec.groups()[0].len()), ("", 3));
+    let (spec, messages) = with_media(MEDIA).unwrap();
+    assert_eq!((messages.as_str(), spec.groups()[0].len()), ("", 3));
     let two = spec.services["two"].app.as_ref().unwrap();
     assert_eq!(
         two.parts["a"].mounts[0].source,
@@ -77,13 +79,13 @@ fn no_files_go_out_of_sight_without_consent() {
     done(&mut state, command);
 
     let changes = difference(state.spec(), &with_media("films: { folder: ./media }").unwrap().0, &state);
-    let words = "they stay in the shared folder's volume";
-    assert!(changes.changes.iter().any(|it| it.loses && it.consequence.contains(words)), "{changes}");
+    let expected = "they stay in the shared folder's volume";
+    assert!(changes.changes.iter().any(|it| it.loses && it.consequence.contains(expected)), "{changes}");
 }
 
 #[test]
 fn a_wrong_folder_is_refused_with_the_reason() {
-    for (entry, words) in [
+    for (entry, expected) in [
         ("media: { folder: ./media/films }", "would have its own copy of the shared folder media"),
         ("media: { folder: ./media }, tv: { folder: media/tv }", "overlaps the shared folder media"),
         ("media: { folder: ./media, compose: ./one }", "can't have `compose:`"),
@@ -95,16 +97,17 @@ fn a_wrong_folder_is_refused_with_the_reason() {
             "backed up while its apps run",
         ),
     ] {
-        let said = with_media(entry).unwrap_err();
-        assert!(said.contains(words), "{entry}: {said}");
+        let messages = with_media(entry).unwrap_err();
+        assert!(messages.contains(expected), "{entry}: {messages}");
     }
 }
 
 #[test]
 fn networks_of_one_name_are_joined_by_the_line_that_is_proposed() {
     let compose = service("") + "networks: { default: { name: back } }";
-    let (apart, said) = pair(&compose, &compose, "").unwrap();
-    assert!(apart.groups().is_empty() && said.contains("`share_networks: [ back ]`"), "{said}");
+    let (apart, messages) = pair(&compose, &compose, "").unwrap();
+    assert!(apart.groups().is_empty() && messages.contains("`share_networks: [ back ]`"), "{messages}");
+
     let with = |name: &str| {
         pair(&compose, &compose, &format!("three: {{ compose: ./one, share_networks: [ {name} ] }}"))
     };
@@ -117,7 +120,7 @@ fn an_external_network_that_no_app_defines_gets_a_warning_for_each_app() {
     let on = |keys: &str| service("") + &format!("networks: {{ default: {{ name: vpn, {keys} }} }}");
     let external = on("external: true");
     for (other, times) in [(service(""), 1), (external.clone(), 2), (on("driver: bridge"), 0)] {
-        let (_, said) = pair(&external, &other, "").unwrap();
-        assert_eq!(said.matches("bypass the VPN").count(), times, "{said}");
+        let (_, messages) = pair(&external, &other, "").unwrap();
+        assert_eq!(messages.matches("bypass the VPN").count(), times, "{messages}");
     }
 }

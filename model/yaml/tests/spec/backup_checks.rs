@@ -46,15 +46,18 @@ fn a_vault_needs_twice_what_it_lends_to_all_friends() {
             format!("vault: {{ recipe: vault, settings: {{ {terms} }}, volumes: ['vault:/srv/vault'] }}");
         spec(&service, &format!("vault: {{ {volume} }}"))
     };
+
     let mut state = State::default();
     assert_eq!(vault("lend: 50g", "size: 99g").lending_warnings(&state).len(), 1, "for the first friend");
     assert_eq!(vault("lend: 50g", "size: 100g").lending_warnings(&state), [""; 0]);
+
     let key = PublicKey([1; 32]);
     let identity = FriendIdentity { key, transport: key, generation: 1, addresses: vec![], calls_us: None };
     let words = ["a", "b", "c", "d"].map(String::from);
     let friend =
         Friend { identity, words, confirmed_ms: Some(1), claimed_generation: None, kit_claims: vec![] };
     state.friends.insert(HomeName::new("alpes").unwrap(), friend);
+
     let two = "lend: 50g, friends: { plaine: { lend: 20g } }";
     let warnings = vault(two, "size: 120g").lending_warnings(&state);
     assert!(
@@ -71,14 +74,19 @@ fn a_spread_backup_needs_more_friends_than_it_was_cut_for() {
     };
     let six = spread("a, b, c, d, e, f");
     let four = spread("a, b, c, d");
+
     let mut state = State::default();
     assert_eq!(four.backup_refusals(&state), [""; 0]);
     let wiki = ServiceName::new("wiki").unwrap();
     assert!(spread("a, b, c").backup_refusals(&state)[0].contains("needs 4 friends to begin with"));
+
+    // The backup has begun with four friends, of which two give it back.
     let of_four = Some(Box::new(SpreadRecord { needed: 2, ..SpreadRecord::default() }));
     let of_four = [(HomeName::spread(), BackupRecord { spread: of_four, ..BackupRecord::default() })];
     state.backups.insert(Subject::Service(wiki.clone()), of_four.into());
     assert_eq!(spread("a, b, c").backup_refusals(&state), [""; 0]);
+
+    // It was cut for six friends.
     let record = SpreadRecord::for_friends(None, &six.services[&wiki].backup.as_ref().unwrap().spread);
     let record = BackupRecord { spread: Some(Box::new(record)), ..BackupRecord::default() };
     state.backups.insert(Subject::Service(wiki), [(HomeName::spread(), record)].into());
@@ -87,6 +95,7 @@ fn a_spread_backup_needs_more_friends_than_it_was_cut_for() {
         four.backup_refusals(&state)[0]
             .contains("names 4 friends, but this backup was cut so that 4 give it back")
     );
+
     let shown = format!("{:?}", thermidor_yaml::difference(Some(&six), &four, &state));
     assert!(shown.contains("every 1h spread over a and b and c and d, a test restore every"), "{shown}");
 }
@@ -99,6 +108,7 @@ fn a_gateway_knows_that_only_it_leads_to_its_friend() {
         text: String::new(),
         spec: spec(vault, "vault: { size: 3g }"),
     };
+
     let is_only_way = |second: &str| {
         let key = PublicKey([1; 32]);
         let alpes = HomeName::new("alpes").unwrap();
@@ -118,5 +128,6 @@ fn a_gateway_knows_that_only_it_leads_to_its_friend() {
         }
         .is_only_way_to(&alpes)
     };
+
     assert!(is_only_way("192.168.1.5:7746") && !is_only_way("alpes.example.org"));
 }

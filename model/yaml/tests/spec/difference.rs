@@ -51,6 +51,7 @@ fn each_change_is_one_line_with_its_consequence() {
     let overrides =
         Overrides { targets_c: [("salon".parse().unwrap(), 21.0)].into(), ..Overrides::default() };
     let state = State { overrides, ..State::default() };
+
     let shown = difference(Some(&spec(OLD)), &spec(NEW), &state).to_string();
     let expected = "\
 - address: 192.168.1.50/24  (clients must use the new address)
@@ -74,6 +75,7 @@ fn each_change_is_one_line_with_its_consequence() {
 + notify: a@b.c through s.c:465
 - target of salon: 21 by command, 20 in YAML  (cleared; --keep-overrides keeps it)
 ";
+
     let sorted = |text: &str| {
         let mut lines: Vec<String> = text.lines().map(str::to_string).collect();
         lines.sort();
@@ -97,6 +99,7 @@ fn the_first_declaration_is_all_new_and_removals_need_consent() {
     let first = difference(None, &spec(OLD), &State::default());
     assert!(first.changes.iter().all(|c| c.kind == Kind::Added), "{first}");
     assert!(!first.removes_or_loses());
+
     let last = difference(Some(&spec(OLD)), &spec("home: maison\n"), &State::default());
     assert!(last.removes_or_loses() && last.changes.iter().all(|c| c.kind == Kind::Removed), "{last}");
 }
@@ -109,6 +112,7 @@ fn fewer_replicas_need_consent_and_more_do_not() {
             "home: maison\nradiators: {{ {rooms} }}\nvolumes: {{ notes: {{ replicas: {replicas}, durability: 1 }} }}"
         ))
     };
+
     let from_to = |from, to| difference(Some(&spec(from)), &spec(to), &State::default());
     let fewer = from_to(3, 1);
     assert_eq!(fewer.to_string(), "~ volumes.notes.replicas: 3 -> 1  (2 copies of its data are deleted)\n");
@@ -139,6 +143,7 @@ fn a_shrinking_volume_and_a_foreign_home_are_refused_before_they_are_proposed() 
             settled: Default::default(),
         },
     );
+
     let difference = difference(None, &spec(OLD), &state);
     assert_eq!(
         difference.refusals,
@@ -188,6 +193,7 @@ fn with_mail() -> State {
     let mut state = joined(1);
     let first = declare(&state, spec(MAIL));
     done(&mut state, first);
+
     let account = MailAccount { password_hash: "$6$".into(), aliases: [].into() };
     let service = "mail".parse().unwrap();
     let account_name = "paul".to_owned();
@@ -212,11 +218,13 @@ fn a_renamed_mail_service_keeps_its_accounts_and_shows_what_stays_behind() {
 (paul); its backups continue under the new name)
 ";
     assert_eq!(shown, expected);
+
     let accounts = state.mail_accounts[&ServiceName::new("mail").unwrap()].clone();
     let command = declare(&state, renamed);
     done(&mut state, command);
     assert_eq!(state.mail_accounts, [("post".parse().unwrap(), accounts.clone())].into());
-    // Renames it back.
+
+    // The accounts also follow when it gets its old name back.
     let command = declare(&state, spec(MAIL));
     done(&mut state, command);
     assert_eq!(state.mail_accounts, [("mail".parse().unwrap(), accounts)].into());
@@ -232,6 +240,7 @@ fn the_difference_shows_what_is_kept_for_a_commented_out_service() {
     let line = "- services.mail: mail for maison.example  (it stops; its volumes and the accounts made by command (paul) are \
                 kept in case it returns)\n";
     assert_eq!(shown, line);
+
     let command = declare(&state, without.clone());
     done(&mut state, command);
     let shown = difference(Some(&without), &spec(MAIL), &state).to_string();
@@ -252,7 +261,7 @@ fn the_difference_warns_that_a_replaced_volume_starts_empty() {
     assert_eq!(shown, expected);
 }
 
-/// What changes if the settings of a mail service do.
+/// The difference when the settings of a mail service change from `was` to `now`.
 fn mail_settings(was: &str, now: &str) -> Difference {
     let with = |settings: &str| spec(&MAIL.replace("domain: maison.example", settings));
     difference(Some(&with(was)), &with(now), &State::default())
@@ -316,6 +325,7 @@ services:
   search: { recipe: yacy, settings: { heap: 1g, network: intranet }, volumes: [index] }
 volumes: { vault: { size: 1060g, on_degraded: stop }, index: }
 ";
+
     let expected = "\
 ~ radiators.salon.sensor: file /run/salon, valid for 10m -> a.b of http://s, valid for 5m
 ~ radiators.salon.comfort: 20 °C -> 20 °C, 17 °C at 22:00-06:00
@@ -351,6 +361,7 @@ fn a_subpath_is_shown() {
             "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\nservices: {{ web: {{ image: web, volumes: [{{ source: data, target: /data{options} }}] }} }}\nvolumes: {{ data: }}\n"
         ))
     };
+
     let root = home("");
     let folder = home(", volume: { subpath: one }");
     let expected = "\
@@ -381,6 +392,7 @@ fn the_login_of_a_sensor_is_shown() {
     };
     let old = home("");
     let new = home(", token: secret:ha, headers: { Key: secret:key, Unit: C }");
+
     let shown = difference(Some(&old), &new, &joined(1));
     assert!(
         shown.to_string().contains("-> http://ha/x, token secret:ha, Key: secret:key, Unit: C, valid"),
@@ -426,6 +438,7 @@ fn a_volume_that_is_handed_on_shows_what_happens_to_its_backups() {
     };
     let ends = "; it is no longer backed up, because album has no `backup:`";
     let stay = "; its earlier backups stay under wiki: `thermidor restore wiki --to DIR --as-of TIME`";
+
     for (of_wiki, of_album, more) in
         [(BACKUP, "", format!("{ends}{stay}")), (BACKUP, BACKUP, stay.to_owned()), ("", "", String::new())]
     {
@@ -439,12 +452,12 @@ fn a_volume_of_a_removed_service_shows_what_happens_to_its_backups() {
     let wiki = service_with("wiki", &["photos"], BACKUP);
     let old = home_with(&[wiki, service_with("album", &["texts"], "")]);
     let shown = shown_after(&old, &home_with(&[service_with("album", &["photos", "texts"], "")]));
-    let words = "album gets volume photos with its data; it is no longer backed up, because album has no `backup:`; \
+    let expected = "album gets volume photos with its data; it is no longer backed up, because album has no `backup:`; \
                  its earlier backups stay under wiki: `thermidor restore wiki --to DIR`)";
-    assert!(shown.contains(words), "{shown}");
+    assert!(shown.contains(expected), "{shown}");
 
     // A new service takes the place of both.
     let shown = shown_after(&old, &home_with(&[service_with("site", &["photos", "texts"], "")]));
-    let words = "its backups end, because site has no `backup:`: `thermidor restore wiki --to DIR`";
-    assert!(shown.contains(words), "{shown}");
+    let expected = "its backups end, because site has no `backup:`: `thermidor restore wiki --to DIR`";
+    assert!(shown.contains(expected), "{shown}");
 }

@@ -27,6 +27,7 @@ fn every_way_to_root_is_named() {
         ("volumes: ['/var/run/dbus:/run/dbus:ro']", "the mount of /var/run/dbus"),
         ("volumes: ['/etc/systemd:/units']", "the mount of /etc/systemd"),
     ];
+
     for (keys, reason) in ways {
         let warning = format!(
             "wiki: the part a can become root on every radiator that runs it, and read the home's keys there, because \
@@ -36,6 +37,7 @@ fn every_way_to_root_is_named() {
         assert_eq!(closed(keys).exposure_warnings(Some(&closed("init: true"))), [warning], "{keys}");
         assert!(closed(keys).exposure_warnings(Some(&closed(keys))).is_empty(), "{keys} is not new");
     }
+
     let usual = "cap_add: [NET_ADMIN], devices: [/dev/dri], volumes: ['/etc/localtime:/etc/localtime', '/etc/passwd:/p:ro']";
     assert_eq!(closed(usual).exposure_warnings(None), [""; 0]);
 }
@@ -54,6 +56,7 @@ networks: { back: { internal: true } }
                    home.yaml closes that";
     let host = "wiki: the part finder can reach the LAN and the radiators; `lan: false` does not apply to \
                 `network_mode: host`";
+
     let open = home("", compose);
     let closed = home("lan: false", compose);
     assert_eq!(open.exposure_warnings(None), [allowed, host]);

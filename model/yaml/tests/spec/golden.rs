@@ -18,6 +18,7 @@ fn folder() -> PathBuf {
 fn outcome(text: &str, file_name: &str) -> String {
     let env: BTreeMap<String, String> = BTreeMap::new();
     let files = |_: &str| Ok("TZ=Europe/Paris\n".to_string());
+
     let mut out = String::new();
     match parse(&format!("{text}{HOME}"), file_name, &env, &files) {
         Ok((spec, notices)) => {
@@ -50,19 +51,22 @@ fn compose_files_are_handled_as_in_the_expected_outputs() {
         .collect();
     names.sort();
     assert!(names.len() >= 20, "only {} golden files", names.len());
-    let mut wrong = Vec::new();
+
+    let mut mismatches = Vec::new();
     for path in names {
         let text = fs::read_to_string(&path).expect("a golden file");
         let file_name = path.file_name().expect("its name").to_string_lossy().into_owned();
-        let is = outcome(&text, &file_name);
+        let actual = outcome(&text, &file_name);
         let expected_path = path.with_extension("out");
         if update {
-            fs::write(&expected_path, &is).expect("the expected file");
+            fs::write(&expected_path, &actual).expect("the expected file");
         }
+
         let expected = fs::read_to_string(&expected_path).unwrap_or_default();
-        if is != expected {
-            wrong.push(format!("--- {file_name}, expected\n{expected}\n--- is\n{is}"));
+        if actual != expected {
+            mismatches.push(format!("--- {file_name}, expected\n{expected}\n--- is\n{actual}"));
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }

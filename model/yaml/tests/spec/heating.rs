@@ -84,6 +84,7 @@ fn every_key_is_read() {
         declines_home_assistant: false,
     };
     assert_eq!(spec.heating.mqtt, Some(broker));
+
     let service = |name: &str| FillerSpec::Service(name.parse().unwrap());
     let boinc = FillerSpec::Boinc { project: secret("url"), key: secret("key") };
     assert_eq!(spec.heating.filler, [service("batch"), service("load"), boinc, FillerSpec::Load]);
@@ -104,6 +105,7 @@ fn every_key_is_read() {
         presence_away: true,
     };
     assert_eq!(salon.air.mail, mail);
+
     assert_eq!(
         salon.room,
         Some(RoomSpec {
@@ -114,6 +116,7 @@ fn every_key_is_read() {
             year_kwh: None
         })
     );
+
     let tank = &spec.radiators["tank"].heating;
     assert_eq!(
         (tank.minimum_c, tank.surplus_c, tank.disinfect_interval_s),
@@ -168,11 +171,13 @@ fn the_order_of_filler_is_a_change_and_a_removed_limit_needs_consent() {
     let shown = |from: &str, to: &str| {
         difference(Some(&read(ALL).0), &read(&ALL.replace(from, to)).0, &State::default())
     };
+
     let swapped = shown("batch, { service: load }", "{ service: load }, batch");
     assert!(
         swapped.to_string().contains("-> load, batch, boinc") && !swapped.removes_or_loses(),
         "{swapped}"
     );
+
     let unlimited = shown("    socket: 2300\n", "");
     assert_eq!(unlimited.to_string(), "- radiators.salon.socket: 2300 W\n");
     assert!(unlimited.removes_or_loses());
@@ -250,6 +255,7 @@ fn units_lead_to_celsius() {
         ("factor: 0.1", 200.0),
         ("unit: F, factor: 0.1", 680.0),
     ];
+
     for (keys, number) in cases {
         let spec = home(&format!("sensor: {{ file: /t, {keys} }}"), "");
         let Some(SensorSpec::Converted { factor, offset, .. }) = spec.radiators["salon"].sensor else {
@@ -267,14 +273,16 @@ fn on_and_off_stay_as_written() {
     };
     let payloads =
         |on: &str, off: &str| SwitchSpec::Mqtt { topic: "t".into(), on: on.into(), off: off.into() };
+
     assert_eq!(switch("mqtt: t"), payloads("ON", "OFF"));
     for (on, off) in [("ON", "OFF"), ("on", "off"), ("True", "false"), ("1", "0"), ("yes", "no")] {
         assert_eq!(switch(&format!("mqtt: {{ topic: t, on: {on}, off: {off} }}")), payloads(on, off));
     }
-    let words = |last: &str| vec!["relay".to_string(), last.to_string()];
+
+    let command = |last: &str| vec!["relay".to_string(), last.to_string()];
     assert_eq!(
         switch("command: { on: [relay, on], off: relay off }"),
-        SwitchSpec::Command { on: words("on"), off: words("off") }
+        SwitchSpec::Command { on: command("on"), off: command("off") }
     );
 }
 
@@ -339,8 +347,8 @@ fn a_mistyped_name_says_that_heating_ends_where_there_was_some() {
 #[test]
 fn an_element_in_kilowatts_gets_a_notice() {
     let (_, notices) = read(&ALL.replace("power: 1000", "power: 2.2"));
-    let said = "`radiators.salon.element.power` is 2.2 W: for 2.2 kW write 2200";
-    assert!(notices.iter().any(|notice| notice.ends_with(said)), "{notices:?}");
+    let expected = "`radiators.salon.element.power` is 2.2 W: for 2.2 kW write 2200";
+    assert!(notices.iter().any(|notice| notice.ends_with(expected)), "{notices:?}");
 }
 
 #[test]
@@ -367,10 +375,11 @@ fn a_new_plug_without_a_timer_is_refused() {
         ("mqtt: cmnd/plug/POWER, timer: true", true),
         ("command: { on: relay on, off: relay off }", false),
     ];
+
     for (switch, has_timer) in cases {
         let spec = home(&format!("element: {{ power: 500, {switch} }}"), "mqtt: b");
         let refusals = difference(None, &spec, &State::default()).refusals;
-        assert_eq!(refusals.iter().any(|words| words.contains("`timer: true`")), !has_timer, "{switch}");
+        assert_eq!(refusals.iter().any(|refusal| refusal.contains("`timer: true`")), !has_timer, "{switch}");
     }
 }
 
@@ -381,6 +390,7 @@ fn an_omission_is_refused_only_in_a_new_or_changed_entry_and_its_hint_mends_it()
         let entry = entry.replace("MORE", more);
         if entry.starts_with("element") { home(&entry, "") } else { home("", &entry) }
     };
+
     for (entry, line) in [
         ("element: { power: 900, command: { on: relay 1 on, off: relay 1 off } MORE }", "timer: true"),
         ("energy: { surplus: { file: /meter1 MORE } }", "factor: -1"),
@@ -398,7 +408,10 @@ fn an_omission_is_refused_only_in_a_new_or_changed_entry_and_its_hint_mends_it()
         assert!(difference(Some(&old), &old, &state).is_empty(), "{entry}");
         for (old, new) in [(&home("", ""), &old), (&old, &changed)] {
             let refusals = difference(Some(old), new, &state).refusals;
-            assert!(matches!(&refusals[..], [words] if words.contains(&format!("`{line}`"))), "{refusals:?}");
+            assert!(
+                matches!(&refusals[..], [refusal] if refusal.contains(&format!("`{line}`"))),
+                "{refusals:?}"
+            );
         }
         let mending = difference(Some(&old), &mended, &state);
         assert_eq!((mending.changes.len(), mending.refusals.len()), (1, 0), "{entry}");

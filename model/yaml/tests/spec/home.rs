@@ -12,7 +12,7 @@ fn read(text: &str) -> Result<(HomeSpec, Vec<Notice>), SpecErrors> {
     parse(text, "home.yaml", &BTreeMap::new(), &|name| Err(FileError::Missing(format!("no file {name}"))))
 }
 
-fn good(text: &str) -> HomeSpec {
+fn read_valid(text: &str) -> HomeSpec {
     match read(text) {
         Ok((spec, _)) => spec,
         Err(errors) => panic!("{}", errors.render(false)),
@@ -96,6 +96,7 @@ fn the_example_home_yaml_is_read() {
     let notes = &spec.services["notes"];
     assert_eq!(notes.environment["TZ"], EnvValue::Plain("Europe/Paris".into()));
     assert!(notes.place.never.contains("ballon"));
+
     let volume = |size_g: u64, replicas, durability| VolumeSpec {
         size_bytes: size_g << 30,
         replicas,
@@ -113,12 +114,14 @@ fn the_example_home_yaml_is_read() {
     assert_eq!(read("mail"), volume(50, 3, 2));
     assert_eq!(read("index"), volume(100, 2, 2));
     assert_eq!(read("notes"), volume(5, 3, 2));
+
     let smtp = spec.notify.unwrap().smtp.unwrap();
     assert_eq!((smtp.port, smtp.tls), (465, true));
     assert_eq!(smtp.password, Some(SecretName("notify".into())));
 
-    let said: Vec<String> = notices.iter().map(ToString::to_string).collect();
-    assert_eq!(said, [""; 0]);
+    let messages: Vec<String> = notices.iter().map(ToString::to_string).collect();
+    assert_eq!(messages, [""; 0]);
+
     let backup = spec.services["mail"].backup.as_ref().unwrap();
     assert_eq!(
         (backup.interval_ms, backup.test_restore_interval_ms, backup.retry_ms),
@@ -129,9 +132,9 @@ fn the_example_home_yaml_is_read() {
 
 #[test]
 fn a_home_without_services_or_radiators_is_valid() {
-    let spec = good("home: maison\n");
+    let spec = read_valid("home: maison\n");
     assert!(spec.services.is_empty() && spec.radiators.is_empty() && spec.address.is_none());
-    assert!(good("home: maison\nservices:\nvolumes: {}\n").services.is_empty());
+    assert!(read_valid("home: maison\nservices:\nvolumes: {}\n").services.is_empty());
 }
 
 #[test]
@@ -141,18 +144,19 @@ fn replicas_follow_the_number_of_radiators() {
         for i in 0..radiators {
             text.push_str(&format!("  r{i}: {{ heats: room, power: 250 }}\n"));
         }
-        let volume = good(&text).volumes["data"].clone();
+        let volume = read_valid(&text).volumes["data"].clone();
         assert_eq!((volume.replicas, volume.durability, volume.size_bytes), (replicas, durability, 10 << 30));
     }
+
     let one = "home: maison\nvolumes: { data: { replication: none } }\nradiators: { r: { heats: room, power: 9 } }\n";
-    assert_eq!(good(one).volumes["data"].driver, VolumeDriver::Local);
+    assert_eq!(read_valid(one).volumes["data"].driver, VolumeDriver::Local);
 }
 
 #[test]
 fn a_shared_volume_is_a_folder_that_every_radiator_has() {
     let text = "home: maison\nvolumes: { data: { driver: shared, path: /mnt/ceph/data/ } }\n\
                 radiators: { a: { heats: room, power: 9 }, b: { heats: room, power: 9 } }\n";
-    let volume = &good(text).volumes["data"];
+    let volume = &read_valid(text).volumes["data"];
     assert_eq!(volume.driver, VolumeDriver::Shared { path: "/mnt/ceph/data".into() });
     assert_eq!((volume.replicas, volume.durability, volume.size_bytes), (2, 1, 0));
 }
@@ -172,6 +176,7 @@ fn variables_in_env_files_have_the_values_that_compose_gives_them() {
         "two.env" => Ok("A=two\nB=two\nC=two\nALL=$A $B $C $D\n".to_string()),
         other => Err(FileError::Missing(format!("no file {other}"))),
     };
+
     let (spec, _) = parse(&text, "home.yaml", &env, &files).unwrap_or_else(|e| panic!("{e}"));
     assert_eq!(spec.services["web"].environment["ALL"], EnvValue::Plain("shell yaml two one".into()));
 }
@@ -186,7 +191,9 @@ fn the_environment_combines_variables_env_files_and_secrets() {
         "web.env" => Ok("A=overridden\nC='x y'\nD=${PASSED}\n".to_string()),
         other => Err(FileError::Missing(format!("no file {other}"))),
     };
+
     let (spec, notices) = parse(&text, "home.yaml", &env, &files).unwrap_or_else(|e| panic!("{e}"));
+
     let plain = |t: &str| EnvValue::Plain(t.to_string());
     let expected: BTreeMap<String, EnvValue> = [
         ("A", plain("red")),
@@ -199,14 +206,15 @@ fn the_environment_combines_variables_env_files_and_secrets() {
     .map(|(k, v)| (k.to_string(), v))
     .into();
     assert_eq!(spec.services["web"].environment, expected);
-    let said: Vec<&str> = notices.iter().map(|n| n.message.as_str()).collect();
-    assert_eq!(said, ["gone.env is left out: no file gone.env", "`UNSET` is not set here: left out"]);
+    let messages: Vec<&str> = notices.iter().map(|n| n.message.as_str()).collect();
+    assert_eq!(messages, ["gone.env is left out: no file gone.env", "`UNSET` is not set here: left out"]);
 }
 
 #[test]
 fn numbers_in_an_environment_stay_as_written() {
-    let spec =
-        good(&service("    environment: { A: 1.10, B: 0755, C: yes, D: true, E: 1e3, F: \"\", G: 0x1F }\n"));
+    let spec = read_valid(&service(
+        "    environment: { A: 1.10, B: 0755, C: yes, D: true, E: 1e3, F: \"\", G: 0x1F }\n",
+    ));
     let env = &spec.services["web"].environment;
     let shown: Vec<(&str, &EnvValue)> = env.iter().map(|(k, v)| (k.as_str(), v)).collect();
     let expected =
@@ -229,7 +237,7 @@ fn tags_and_pasted_documents_keep_their_meaning() {
         ("*earlier", "b"),
         ("|\n        last line", "last line\n"),
     ] {
-        let spec = good(&format!(
+        let spec = read_valid(&format!(
             "home: maison\nradiators: {{ salon: {{ heats: room, power: 250 }} }}\n\
              x-odd: {{ a: &earlier b, a: c, [d]: e, '<<': f }}\n---\n\
              services:\n  web:\n    image: x\n    environment:\n      A: {written}"
@@ -246,7 +254,7 @@ fn aliases_nodes_and_depth_are_limited() {
     for (within, beyond) in
         [(copies(1, 1000), copies(1, 1001)), (copies(999, 98), copies(999, 99)), (nested(47), nested(48))]
     {
-        good(&format!("home: maison\nx-a: {within}\n"));
+        read_valid(&format!("home: maison\nx-a: {within}\n"));
         let errors = read(&format!("home: maison\nx-a: {beyond}\n")).unwrap_err();
         assert!(errors.to_string().contains("too large or too deep"), "{errors}");
     }
@@ -263,10 +271,11 @@ fn yaml_anchors_and_merge_keys_work() {
 #[test]
 fn a_service_shares_the_syntax_of_apps_but_not_their_rules() {
     let lines = "    ports: [ 8080:80/TCP ]\n    volumes: [ 'c:/a//b/:ro,rw' ]\n";
-    let spec = good(&format!("{}volumes: {{ c: }}\n", service(lines)));
+    let spec = read_valid(&format!("{}volumes: {{ c: }}\n", service(lines)));
     let web = &spec.services["web"];
     assert_eq!((web.ports[0].published, web.ports[0].target), (8080, 80));
     assert_eq!((web.volumes[0].path.as_str(), web.volumes[0].read_only), ("/a//b", true));
+
     for (line, refusal) in [
         ("ports: [ '${UNSET}:80:80' ]", "binds to"),
         ("ports: [ { target: 53, published: 53, protocol: udp } ]", "udp is refused"),
@@ -283,24 +292,24 @@ fn a_service_shares_the_syntax_of_apps_but_not_their_rules() {
 #[test]
 fn a_long_port_may_repeat_its_protocol() {
     let port = |keys: &str| service(&format!("    ports: [ {{ published: 8080, {keys} }} ]\n"));
-    assert_eq!(good(&port("target: 80/tcp, protocol: tcp")).services["web"].ports[0].target, 80);
+    assert_eq!(read_valid(&port("target: 80/tcp, protocol: tcp")).services["web"].ports[0].target, 80);
     assert!(read(&port("target: 80/udp, protocol: tcp")).is_err());
 }
 
 #[test]
 fn a_tag_decides_whether_a_key_merges() {
-    good("!!merge '<<': { home: maison }\nx-a: { !!str <<: 1 }\n");
+    read_valid("!!merge '<<': { home: maison }\nx-a: { !!str <<: 1 }\n");
 }
 
 #[test]
 fn long_and_short_compose_forms_are_equal() {
-    let short = good(&format!(
+    let short = read_valid(&format!(
         "{}volumes: {{ data: }}\n",
         service(
             "    command: run --name 'a b'\n    ports: [\"8080:80\"]\n    volumes: [data:/data:ro]\n    healthcheck: { test: curl -f localhost, interval: 1m30s }\n"
         )
     ));
-    let long = good(&format!(
+    let long = read_valid(&format!(
         "{}volumes: {{ data: }}\n",
         service(
             "    command: [run, --name, a b]\n    ports: [{ target: 80, published: \"8080\", protocol: tcp }]\n    volumes: [{ type: volume, source: data, target: /data, read_only: true }]\n    healthcheck: { test: [CMD-SHELL, curl -f localhost], interval: 90s }\n"
@@ -312,16 +321,19 @@ fn long_and_short_compose_forms_are_equal() {
 #[test]
 fn missing_health_check_fields_are_left_to_the_image() {
     let health = |fields: &str| {
-        let spec = good(&service(&format!("    healthcheck: {{ {fields} }}\n")));
+        let spec = read_valid(&service(&format!("    healthcheck: {{ {fields} }}\n")));
         spec.services["web"].healthcheck.clone().unwrap()
     };
+
     let given = health("retries: 5");
     let times = (given.interval_ms, given.timeout_ms, given.start_period_ms);
     assert_eq!((given.test.len(), times, given.retries), (0, (0, 0, 0), 5));
+
     let full = given.with_defaults();
     assert_eq!((full.interval_ms, full.timeout_ms, full.start_period_ms), (30_000, 30_000, 0));
     assert_eq!((full.retries, health("interval: 1m").with_defaults().retries), (5, 3));
     assert!(!given.is_off());
+
     for off in ["disable: true", "test: [NONE]", "disable: true, test: \"true\""] {
         assert!(health(off).is_off(), "{off}");
     }
@@ -329,17 +341,18 @@ fn missing_health_check_fields_are_left_to_the_image() {
 
 #[test]
 fn a_folder_of_a_volume_can_be_mounted() {
-    let mounted = |service_is: &str, options: &str| {
+    let mounted = |service_keys: &str, options: &str| {
         let text = format!(
             "{}volumes: {{ data: }}\n",
             service(&format!(
-                "{service_is}    volumes: [{{ source: data, target: /data, volume: {{ {options} }} }}]\n"
+                "{service_keys}    volumes: [{{ source: data, target: /data, volume: {{ {options} }} }}]\n"
             ))
         );
         let (spec, notices) = read(&text).unwrap_or_else(|e| panic!("{}", e.render(false)));
         let ignored = notices.iter().filter(|notice| notice.to_string().contains("is ignored")).count();
         (spec.services["web"].volumes[0].subpath.clone(), ignored)
     };
+
     assert_eq!(mounted("", "subpath: uploads/./photos/"), (Some("uploads/photos".into()), 0));
     assert_eq!(mounted("", "subpath: ."), (None, 0));
     assert_eq!(mounted("", "nocopy: true, subpath: one"), (Some("one".into()), 1));
@@ -366,6 +379,7 @@ fn a_recipe_that_cannot_write_its_data_gets_a_warning() {
             assert_eq!((found.place.line, found.place.column), (3, 16));
             Some(found.message)
         };
+
         assert!(warning("data:/srv/mial").unwrap().contains(&format!("write `\"data:{at}\"`")), "{recipe}");
         assert!(warning(&format!("data:{at}:ro")).unwrap().contains("remove `:ro`"), "{recipe}");
         for right in ["data".to_string(), format!("data:{at}"), format!("data:{at}/")] {
@@ -389,6 +403,7 @@ services:
     volumes: [ "vault:/srv/vault" ]
 volumes: { vault: { size: 300g } }
 "#;
+
     let (spec, _) = read(text).unwrap_or_else(|e| panic!("{}", e.render(false)));
     let Some(RecipeSpec::Vault(vault)) = &spec.services["vault"].recipe else { panic!() };
     let of = |name: &str| vault.terms(&name.parse().unwrap());
@@ -412,10 +427,13 @@ fn a_yacy_password_must_be_a_secret_and_is_optional() {
         Some(RecipeSpec::Yacy(yacy)) => yacy.password.clone(),
         other => panic!("{other:?}"),
     };
+
     let (with, _) = search("settings: { password: secret:search },").unwrap();
     assert_eq!(password(&with), Some(SecretName("search".into())));
+
     let clear = search("settings: { password: sesame },").unwrap_err().to_string();
     assert!(clear.contains("must not be in the file") && !clear.contains("sesame"), "{clear}");
+
     let (without, _) = search("").unwrap();
     let written = serde_json::to_string(&without.services["search"]).unwrap();
     assert!(!written.contains("password") && !written.contains("init"), "{written}");
@@ -432,6 +450,7 @@ services:
 volumes: { mail: , index: }
 notify: { to: a@b.c, smtp: { host: s, user: u, password: \"secret:notify\" } }
 ";
+
     let spec = parse(text, "home.yaml", &BTreeMap::new(), &no_files).unwrap().0;
     let shown: Vec<String> =
         spec.secrets().iter().map(|(name, paths)| format!("{name}: {}", paths.join(" "))).collect();
@@ -442,6 +461,7 @@ notify: { to: a@b.c, smtp: { host: s, user: u, password: \"secret:notify\" } }
         "web: services.web.environment.A services.web.environment.B",
     ];
     assert_eq!(shown, expected);
+
     assert_eq!(
         thermidor_model::problem::sentences_of(
             &spec.missing_secrets(&["mail/mari", "notify", "search", "web"].into())
@@ -449,6 +469,7 @@ notify: { to: a@b.c, smtp: { host: s, user: u, password: \"secret:notify\" } }
         ["`services.mail.settings.accounts.marie.password`: there is no secret mail/marie (did you mean \
           `secret:mail/mari`?): run `thermidor secret set mail/marie`"]
     );
+
     assert_eq!(spec.unused_secret("web"), None);
     let unused = "nothing in home.yaml refers to `secret:mail/mari`; did you mean mail/marie?";
     assert_eq!(spec.unused_secret("mail/mari").unwrap(), unused);

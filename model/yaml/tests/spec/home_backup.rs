@@ -20,7 +20,7 @@ const COMPOSE: &str = "services:
 
 const TO_USB: &str = "backup: { every: 6h, to: [usb], drill: 14d }";
 
-/// `of_notes` and `of_album` are further keys of these entries.
+/// Reads a home in which `of_notes` and `of_album` are further keys of these two entries.
 fn home(top: &str, of_notes: &str, of_album: &str) -> HomeSpec {
     let text = format!(
         "home: maison
@@ -36,6 +36,7 @@ apps:
 {top}
 "
     );
+
     let files = |path: &str| match path.trim_start_matches("./") {
         "compose.yaml" => Ok(COMPOSE.to_owned()),
         _ => thermidor_yaml::no_files(path),
@@ -68,6 +69,7 @@ fn all_data_inherits_the_backups_of_the_home() {
             (6 * 3_600_000, "usb", 14 * 86_400_000)
         );
     }
+
     assert_eq!(spec.services["clock"].backup, None);
     assert_eq!(Vec::from_iter(&backup(&spec, "album").folders), ["/mnt/disk/photos"]);
     assert_eq!(home("backup: { up: 1m }", "", "").services_without_backup().count(), 3);
@@ -119,6 +121,7 @@ fn exclusions_are_names_or_paths_in_the_container_or_on_the_radiator() {
         let spec = home(TO_USB, "", &format!("backup: {{ exclude: ['{entry}'] }}"));
         assert_eq!(spec.services["album"].backup_exclusions(), [pattern]);
     }
+
     let spec = home(TO_USB, "", "backup: { exclude: [/photos] }");
     assert!(
         backup(&spec, "album").folders.is_empty() && spec.services["album"].missing_from_backup().is_empty()

@@ -11,13 +11,15 @@ use thermidor_yaml::difference;
 fn renamed(formerly: &str, change: fn(&mut State)) -> String {
     let mut state = serving_home(3, 1);
     let mut spec = state.spec().unwrap().clone();
-    (spec.home, spec.formerly) = ("alpes".parse().unwrap(), formerly.parse().ok());
+    spec.home = "alpes".parse().unwrap();
+    spec.formerly = formerly.parse().ok();
     change(&mut state);
+
     let shown = difference(state.spec(), &spec, &state);
     match state.apply(&Proposal { at_ms: 0, command: declare(&state, spec) }) {
-        Outcome::Refused(why) => {
-            assert_eq!(shown.refusals[0], why.to_string());
-            why.to_string()
+        Outcome::Refused(reason) => {
+            assert_eq!(shown.refusals[0], reason.to_string());
+            reason.to_string()
         }
         _ => {
             assert!(shown.to_string().starts_with("~ home: maison -> alpes"), "{shown}");
@@ -32,9 +34,11 @@ fn a_home_is_renamed_only_on_purpose_and_while_nothing_depends_on_its_name() {
     for other in ["", "plaine"] {
         assert_eq!(renamed(other, |_| {}), "this home is maison, but the file declares alpes");
     }
+
     let folder =
         |state: &mut State| state.volumes.get_mut(&box_volume()).unwrap().driver = VolumeDriver::Local;
     assert!(renamed("maison", folder).contains("volume box is a folder"));
+
     let befriend = |state: &mut State| {
         let key = PublicKey([1; 32]);
         let identity = FriendIdentity {

@@ -64,6 +64,7 @@ fn every_setting_is_read() {
     assert_eq!(Vec::from_iter(&features.aliases["family"]), ["marie", "paul"]);
     assert_eq!(Vec::from_iter(features.catch_all.keys()), ["example.net", "example.org"]);
     assert_eq!((features.quota_bytes, features.quotas["marie"]), (Some(10 << 30), 20 << 30));
+
     let relays =
         features.relays.iter().map(|relay| (relay.host.as_str(), relay.port, relay.used_for.clone()));
     let outlook = RelayUse::Domains(["outlook.com".to_string()].into());
@@ -71,6 +72,7 @@ fn every_setting_is_read() {
         Vec::from_iter(relays),
         [("smtp.example.com", 587, RelayUse::Refused), ("192.0.2.7", 465, outlook)]
     );
+
     assert!(
         features.sieve
             && features.dkim
@@ -79,8 +81,10 @@ fn every_setting_is_read() {
             && !features.pages
     );
     assert_eq!(features.dns.unwrap().provider.unwrap().values["user"], "marie");
+
     let secrets = ["mail/dns", "mail/marie", "mail/paul", "mail/relay"];
     assert_eq!(Vec::from_iter(home(ALL).secrets().into_keys()), secrets);
+
     assert!(mail("certificate: acme").features.acme);
     assert_eq!(mail("dns: manual").features.dns, Some(Default::default()));
     assert_eq!(mail("certificate: home\ndkim: false\nrelay: []"), mail(""));
@@ -94,6 +98,7 @@ fn lists_and_expiry_are_read_and_shown() {
     assert_eq!(Vec::from_iter(&junk.allow), ["ann@a.example"]);
     assert_eq!(Vec::from_iter(&junk.forwarders), ["192.0.2.7/32", "2001:db8::/32", "b.example"]);
     assert!(read(&file(lists)).1.concat().contains("no effect without `spam_filter: true`"));
+
     let both = errors(&file(&format!("{lists}\nblock_senders: ann@a.example")));
     assert!(both.problems[0].message.contains("both allowed and blocked"));
     assert!(!serde_json::to_string(&mail(ALL)).unwrap().contains("junk"));
@@ -113,6 +118,7 @@ fn sieve_brings_its_port_unless_the_ports_are_declared() {
         |settings| Vec::from_iter(home(settings).services[&name()].ports.iter().map(|port| port.published));
     assert_eq!(ports("sieve: true"), [25, 465, 587, 993, 4190]);
     assert_eq!(ports(""), [25, 465, 587, 993]);
+
     let (_, notices) = read(&format!("{}    ports: [ \"25:25\" ]\n", file("sieve: true")));
     assert!(notices.len() == 1 && notices[0].contains("\"4190:4190\""), "{notices:?}");
 }
@@ -162,10 +168,11 @@ fn each_mistake_is_one_error_with_its_line_and_a_way_out() {
         ("holds_for: [ alpes ]", "needs a vault", "`recipe: vault`"),
         ("held_by: [ alpes, alpes ]", "alpes twice", "keep one"),
     ];
+
     for (line, message, help) in cases {
         let errors = errors(&file(&format!("{marie}{line}")));
         let [problem] = errors.problems.as_slice() else { panic!("{line}: {errors}") };
-        let is_helped = problem.help.as_deref().is_some_and(|said| said.contains(help));
+        let is_helped = problem.help.as_deref().is_some_and(|text| text.contains(help));
         assert!(
             problem.place.line == 10 && problem.message.contains(message) && is_helped,
             "{line}: {errors}"
@@ -180,6 +187,7 @@ fn the_difference_names_each_setting_and_where_mail_goes_then() {
         let changes = difference(Some(&home(was)), &home(now), &State::default()).to_string();
         changes.replace("services.mail.settings.", "")
     };
+
     let accounts =
         "accounts: { marie: { password: \"secret:mail/marie\" }, paul: { password: \"secret:mail/paul\" } }";
     let expected = "\
@@ -219,6 +227,7 @@ fn security_updates_are_on_unless_they_are_switched_off() {
         done(&mut state, command);
         state.auto_updated_services().contains_key(&name())
     };
+
     assert_eq!(["", "auto_update: true", "auto_update: false"].map(is_updated), [true, true, false]);
     let changes = difference(Some(&home("")), &home("auto_update: false"), &State::default()).to_string();
     assert!(changes.contains("auto_update: false  (security updates need"), "{changes}");
@@ -232,6 +241,7 @@ fn the_plan_refuses_the_name_of_a_removed_account_unless_it_is_reopened() {
         let new = home(&format!("accounts: {{ lea: {{ password: \"secret:lea\"{more} }} }}"));
         difference(Some(&home("")), &new, &state)
     };
+
     assert!(plan("").refusals.concat().contains("add `reopen: true`"));
     let reopened = plan(", reopen: true");
     assert!(reopened.refusals.is_empty() && reopened.to_string().contains("it gets the mail that a removed"));
@@ -262,17 +272,17 @@ fn a_withdrawn_dns_provider_is_refused_unless_the_home_has_that_entry() {
     let at_infomaniak =
         |secret: &str| home(&format!("dns: {{ provider: infomaniak, token: \"secret:{secret}\" }}"));
     let refused = |new: &HomeSpec, state: &State| difference(state.spec(), new, state).refusals.join("\n");
-    let said = refused(&at_infomaniak("a"), &State::default());
+    let refusal = refused(&at_infomaniak("a"), &State::default());
     assert!(
-        said.contains("settings.dns.provider`: the home can't") && said.contains("dns: manual"),
-        "{said}"
+        refusal.contains("settings.dns.provider`: the home can't") && refusal.contains("dns: manual"),
+        "{refusal}"
     );
 
     let declared =
         thermidor_model::state::Declared { revision: 1, text: String::new(), spec: at_infomaniak("a") };
     let upgraded = State { declared: Some(declared), ..State::default() };
     assert_eq!(refused(&at_infomaniak("a"), &upgraded), "");
-    assert_eq!(refused(&at_infomaniak("b"), &upgraded), said);
+    assert_eq!(refused(&at_infomaniak("b"), &upgraded), refusal);
     assert_eq!(refused(&home("dns: manual"), &upgraded), "");
 }
 
@@ -312,6 +322,7 @@ fn a_former_host_name_stays_in_the_policy_until_no_mx_record_has_it() {
         state.secrets.insert(acme_secret(host), Sealed { nonce: [0; 12], bytes: vec![1], key: 0 });
     };
     let policy = |state: &State| Vec::from_iter(sts::policy(state, &name()).lines().skip(1)).join(", ");
+
     let first = home(pages);
     let other = read(&file(pages).replace("example.org", "example.com")).0;
     assert!(declared(&[&first, &first, &other]).mail.is_empty(), "no domain stays");
@@ -333,7 +344,7 @@ fn a_former_host_name_stays_in_the_policy_until_no_mx_record_has_it() {
         .former_hosts
         .unused_since_ms
         .insert("mail.example.org".into(), Some(u64::MAX));
-    let look = FormerHostsChange { sought: ["mail.example.org".to_owned()].into(), found: [].into() };
-    done(&mut state, Command::Mail { service: name(), change: Box::new(MailChange::FormerHosts(look)) });
+    let lookup = FormerHostsChange { sought: ["mail.example.org".to_owned()].into(), found: [].into() };
+    done(&mut state, Command::Mail { service: name(), change: Box::new(MailChange::FormerHosts(lookup)) });
     assert_eq!(policy(&state), "mode: enforce, mx: mail.example.net, max_age: 86400");
 }

@@ -52,6 +52,7 @@ fn a_new_service_has_its_own_network_and_the_lan_only_as_declared() {
     assert!(!apply(&mut state, HOME).removes_or_loses());
     assert!(has_own_network(&state) && !state.spec().unwrap().services["notes"].reaches_lan());
     assert!(apply(&mut state, HOME).is_empty() && has_own_network(&state));
+
     assert_eq!(apply(&mut state, &with_lan(false)).to_string(), "+ services.notes.lan: false\n");
     assert_eq!(
         apply(&mut state, &with_lan(true)).to_string(),
@@ -64,6 +65,7 @@ fn a_new_service_has_its_own_network_and_the_lan_only_as_declared() {
 fn an_upgraded_home_keeps_its_shared_network_until_a_plan_says_otherwise() {
     let mut state = with_shared_network(HOME);
     assert!(apply(&mut state, HOME).is_empty() && !has_own_network(&state));
+
     let plan = apply(&mut state, &HOME.replace("250", "300"));
     assert_eq!(
         plan.changes[1].to_string(),

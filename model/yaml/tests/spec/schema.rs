@@ -10,9 +10,10 @@ fn keys(schema: &Value, pointer: &str) -> BTreeSet<String> {
 }
 
 /// The keys that the reader lists after an unknown one.
-fn known(text: &str, path: &str) -> BTreeSet<String> {
+fn known_keys(text: &str, path: &str) -> BTreeSet<String> {
     let read = parse(text, "home.yaml", &BTreeMap::new(), &no_files);
     let errors = read.expect_err("an unknown key");
+
     let message = if path.is_empty() {
         "unknown key `zzzzzzzz`".to_string()
     } else {
@@ -26,142 +27,163 @@ fn known(text: &str, path: &str) -> BTreeSet<String> {
 #[test]
 fn the_schema_has_the_keys_that_are_read() {
     let schema = schema();
-    let z = "zzzzzzzz: 1";
+    let unknown = "zzzzzzzz: 1";
     let service = |inner: &str| format!("home: a\nservices: {{ w: {{ image: x, {inner} }} }}\n");
     let radiator = |inner: &str| format!("home: a\nradiators: {{ r: {{ {inner} }} }}\n");
-    let recipe = |name: &str| service(&format!("recipe: {name}, settings: {{ {z} }}"));
+    let recipe = |name: &str| service(&format!("recipe: {name}, settings: {{ {unknown} }}"));
     let setting =
-        |name: &str, key: &str| service(&format!("recipe: {name}, settings: {{ {key}: {{ {z} }} }}"));
+        |name: &str, key: &str| service(&format!("recipe: {name}, settings: {{ {key}: {{ {unknown} }} }}"));
+
     let cases = [
-        ("", format!("home: a\n{z}\n"), ""),
-        ("/$defs/Radiator", radiator(z), "radiators.r"),
-        ("/$defs/Sensor", radiator(&format!("sensor: {{ {z} }}")), "radiators.r.sensor"),
-        ("/$defs/Http", radiator(&format!("sensor: {{ http: {{ {z} }} }}")), "radiators.r.sensor.http"),
-        ("/$defs/File", radiator(&format!("sensor: {{ file: {{ {z} }} }}")), "radiators.r.sensor.file"),
+        ("", format!("home: a\n{unknown}\n"), ""),
+        ("/$defs/Radiator", radiator(unknown), "radiators.r"),
+        ("/$defs/Sensor", radiator(&format!("sensor: {{ {unknown} }}")), "radiators.r.sensor"),
+        ("/$defs/Http", radiator(&format!("sensor: {{ http: {{ {unknown} }} }}")), "radiators.r.sensor.http"),
+        ("/$defs/File", radiator(&format!("sensor: {{ file: {{ {unknown} }} }}")), "radiators.r.sensor.file"),
         (
             "/$defs/CommandLong",
-            radiator(&format!("sensor: {{ command: {{ {z} }} }}")),
+            radiator(&format!("sensor: {{ command: {{ {unknown} }} }}")),
             "radiators.r.sensor.command",
         ),
         (
             "/$defs/Simulated",
-            radiator(&format!("sensor: {{ simulated: {{ {z} }} }}")),
+            radiator(&format!("sensor: {{ simulated: {{ {unknown} }} }}")),
             "radiators.r.sensor.simulated",
         ),
-        ("/$defs/Comfort", radiator(&format!("comfort: {{ {z} }}")), "radiators.r.comfort"),
-        ("/$defs/Topic", radiator(&format!("sensor: {{ mqtt: {{ {z} }} }}")), "radiators.r.sensor.mqtt"),
-        ("/$defs/Hwmon", radiator(&format!("sensor: {{ hwmon: {{ {z} }} }}")), "radiators.r.sensor.hwmon"),
-        ("/$defs/Element", radiator(&format!("element: {{ {z} }}")), "radiators.r.element"),
+        ("/$defs/Comfort", radiator(&format!("comfort: {{ {unknown} }}")), "radiators.r.comfort"),
+        (
+            "/$defs/Topic",
+            radiator(&format!("sensor: {{ mqtt: {{ {unknown} }} }}")),
+            "radiators.r.sensor.mqtt",
+        ),
+        (
+            "/$defs/Hwmon",
+            radiator(&format!("sensor: {{ hwmon: {{ {unknown} }} }}")),
+            "radiators.r.sensor.hwmon",
+        ),
+        ("/$defs/Element", radiator(&format!("element: {{ {unknown} }}")), "radiators.r.element"),
         (
             "/$defs/MqttSwitch",
-            radiator(&format!("element: {{ mqtt: {{ {z} }} }}")),
+            radiator(&format!("element: {{ mqtt: {{ {unknown} }} }}")),
             "radiators.r.element.mqtt",
         ),
         (
             "/$defs/HttpSwitch",
-            radiator(&format!("element: {{ http: {{ {z} }} }}")),
+            radiator(&format!("element: {{ http: {{ {unknown} }} }}")),
             "radiators.r.element.http",
         ),
         (
             "/$defs/CommandSwitch",
-            radiator(&format!("element: {{ command: {{ {z} }} }}")),
+            radiator(&format!("element: {{ command: {{ {unknown} }} }}")),
             "radiators.r.element.command",
         ),
-        ("/$defs/Air", radiator(&format!("air: {{ {z} }}")), "radiators.r.air"),
-        ("/$defs/AirMail", radiator(&format!("air: {{ mail: {{ {z} }} }}")), "radiators.r.air.mail"),
-        ("/$defs/Room", radiator(&format!("room: {{ {z} }}")), "radiators.r.room"),
-        ("/$defs/Mqtt", format!("home: a\nmqtt: {{ {z} }}\n"), "mqtt"),
-        ("/$defs/Energy", format!("home: a\nenergy: {{ {z} }}\n"), "energy"),
-        ("/$defs/PriceRead", format!("home: a\nenergy: {{ price: {{ {z} }} }}\n"), "energy.price"),
-        ("/$defs/Filler", format!("home: a\nfiller: [{{ {z} }}]\n"), "filler"),
+        ("/$defs/Air", radiator(&format!("air: {{ {unknown} }}")), "radiators.r.air"),
+        ("/$defs/AirMail", radiator(&format!("air: {{ mail: {{ {unknown} }} }}")), "radiators.r.air.mail"),
+        ("/$defs/Room", radiator(&format!("room: {{ {unknown} }}")), "radiators.r.room"),
+        ("/$defs/Mqtt", format!("home: a\nmqtt: {{ {unknown} }}\n"), "mqtt"),
+        ("/$defs/Energy", format!("home: a\nenergy: {{ {unknown} }}\n"), "energy"),
+        ("/$defs/PriceRead", format!("home: a\nenergy: {{ price: {{ {unknown} }} }}\n"), "energy.price"),
+        ("/$defs/Filler", format!("home: a\nfiller: [{{ {unknown} }}]\n"), "filler"),
         (
             "/$defs/BoincSettings",
-            format!("home: a\nfiller: [{{ settings: {{ {z} }} }}]\n"),
+            format!("home: a\nfiller: [{{ settings: {{ {unknown} }} }}]\n"),
             "filler.settings",
         ),
-        ("/$defs/Placement", format!("home: a\nplacement: {{ {z} }}\n"), "placement"),
-        ("/$defs/PlaceShape", service(&format!("place: {{ {z} }}")), "services.w.place"),
-        ("/$defs/Build", service(&format!("build: {{ {z} }}")), "services.w.build"),
-        ("/$defs/PortLong", service(&format!("ports: [{{ {z} }}]")), "services.w.ports"),
-        ("/$defs/Mount", service(&format!("volumes: [{{ target: /d, {z} }}]")), "services.w.volumes"),
+        ("/$defs/Placement", format!("home: a\nplacement: {{ {unknown} }}\n"), "placement"),
+        ("/$defs/PlaceShape", service(&format!("place: {{ {unknown} }}")), "services.w.place"),
+        ("/$defs/Build", service(&format!("build: {{ {unknown} }}")), "services.w.build"),
+        ("/$defs/PortLong", service(&format!("ports: [{{ {unknown} }}]")), "services.w.ports"),
+        ("/$defs/Mount", service(&format!("volumes: [{{ target: /d, {unknown} }}]")), "services.w.volumes"),
         (
             "/$defs/MountOptions",
-            service(&format!("volumes: [{{ target: /d, volume: {{ {z} }} }}]")),
+            service(&format!("volumes: [{{ target: /d, volume: {{ {unknown} }} }}]")),
             "services.w.volumes.volume",
         ),
-        ("/$defs/EnvFile", service(&format!("env_file: [{{ {z} }}]")), "services.w.env_file"),
+        ("/$defs/EnvFile", service(&format!("env_file: [{{ {unknown} }}]")), "services.w.env_file"),
         ("/$defs/MailSettings", recipe("mail"), "services.w.settings"),
         (
             "/$defs/Account",
-            service(&format!("recipe: mail, settings: {{ accounts: {{ m: {{ {z} }} }} }}")),
+            service(&format!("recipe: mail, settings: {{ accounts: {{ m: {{ {unknown} }} }} }}")),
             "services.w.settings.accounts.m",
         ),
         (
             "/$defs/Relay",
-            service(&format!("recipe: mail, settings: {{ relay: {{ {z} }} }}")),
+            service(&format!("recipe: mail, settings: {{ relay: {{ {unknown} }} }}")),
             "services.w.settings.relay",
         ),
         ("/$defs/YacySettings", recipe("yacy"), "services.w.settings"),
         ("/$defs/WebSettings", recipe("web"), "services.w.settings"),
-        ("/$defs/SiteLong", service(&format!("web: {{ {z} }}")), "services.w.web"),
+        ("/$defs/SiteLong", service(&format!("web: {{ {unknown} }}")), "services.w.web"),
         ("/$defs/VaultSettings", recipe("vault"), "services.w.settings"),
         (
             "/$defs/VaultTerms",
-            service(&format!("recipe: vault, settings: {{ friends: {{ alice: {{ {z} }} }} }}")),
+            service(&format!("recipe: vault, settings: {{ friends: {{ alice: {{ {unknown} }} }} }}")),
             "services.w.settings.friends.alice",
         ),
         (
             "/$defs/Passage",
-            service(&format!("recipe: vault, settings: {{ passes: {{ alice: {{ {z} }} }} }}")),
+            service(&format!("recipe: vault, settings: {{ passes: {{ alice: {{ {unknown} }} }} }}")),
             "services.w.settings.passes.alice",
         ),
-        ("/$defs/Gateway", format!("home: a\ngateway: {{ {z} }}\n"), "gateway"),
-        ("/$defs/App", format!("home: a\napps: {{ w: {{ {z} }} }}\n"), "apps.w"),
-        ("/$defs/SharedFolder", format!("home: a\napps: {{ w: {{ folder: f, {z} }} }}\n"), "apps.w"),
-        ("/$defs/HostPath", format!("home: a\napps: {{ w: {{ host: [{{ {z} }}] }} }}\n"), "apps.w.host"),
+        ("/$defs/Gateway", format!("home: a\ngateway: {{ {unknown} }}\n"), "gateway"),
+        ("/$defs/App", format!("home: a\napps: {{ w: {{ {unknown} }} }}\n"), "apps.w"),
+        ("/$defs/SharedFolder", format!("home: a\napps: {{ w: {{ folder: f, {unknown} }} }}\n"), "apps.w"),
+        (
+            "/$defs/HostPath",
+            format!("home: a\napps: {{ w: {{ host: [{{ {unknown} }}] }} }}\n"),
+            "apps.w.host",
+        ),
         (
             "/$defs/OneEngine",
-            format!("home: a\napps: {{ w: {{ docker_socket: {{ {z} }} }} }}\n"),
+            format!("home: a\napps: {{ w: {{ docker_socket: {{ {unknown} }} }} }}\n"),
             "apps.w.docker_socket",
         ),
-        ("/$defs/Volume", format!("home: a\nvolumes: {{ v: {{ {z} }} }}\n"), "volumes.v"),
-        ("/$defs/HomeBackup", format!("home: a\nbackup: {{ {z} }}\n"), "backup"),
+        ("/$defs/Volume", format!("home: a\nvolumes: {{ v: {{ {unknown} }} }}\n"), "volumes.v"),
+        ("/$defs/HomeBackup", format!("home: a\nbackup: {{ {unknown} }}\n"), "backup"),
         (
             "/$defs/BackupPlace",
-            format!("home: a\nbackup_places: {{ usb: {{ {z} }} }}\n"),
+            format!("home: a\nbackup_places: {{ usb: {{ {unknown} }} }}\n"),
             "backup_places.usb",
         ),
-        ("/$defs/Registry", format!("home: a\nregistries: {{ a.io: {{ {z} }} }}\n"), "registries.a.io"),
-        ("/$defs/Notify", format!("home: a\nnotify: {{ {z} }}\n"), "notify"),
-        ("/$defs/Smtp", format!("home: a\nnotify: {{ smtp: {{ {z} }} }}\n"), "notify.smtp"),
-        ("/$defs/NotifyUrl", format!("home: a\nnotify: {{ ntfy: {{ {z} }} }}\n"), "notify.ntfy"),
-        ("/$defs/Page", format!("home: a\npage: {{ {z} }}\n"), "page"),
-        ("/$defs/Lending", format!("home: a\njobs: {{ {z} }}\n"), "jobs"),
-        ("/$defs/LendingTerms", format!("home: a\njobs: {{ for: {{ b: {{ {z} }} }} }}\n"), "jobs.for.b"),
-        ("/$defs/Backup", service(&format!("backup: {{ {z} }}")), "services.w.backup"),
-        ("/$defs/BackupKeep", format!("home: a\nbackup: {{ keep: {{ {z} }} }}\n"), "backup.keep"),
-        ("/$defs/Health", service(&format!("healthcheck: {{ {z} }}")), "services.w.healthcheck"),
+        ("/$defs/Registry", format!("home: a\nregistries: {{ a.io: {{ {unknown} }} }}\n"), "registries.a.io"),
+        ("/$defs/Notify", format!("home: a\nnotify: {{ {unknown} }}\n"), "notify"),
+        ("/$defs/Smtp", format!("home: a\nnotify: {{ smtp: {{ {unknown} }} }}\n"), "notify.smtp"),
+        ("/$defs/NotifyUrl", format!("home: a\nnotify: {{ ntfy: {{ {unknown} }} }}\n"), "notify.ntfy"),
+        ("/$defs/Page", format!("home: a\npage: {{ {unknown} }}\n"), "page"),
+        ("/$defs/Lending", format!("home: a\njobs: {{ {unknown} }}\n"), "jobs"),
+        (
+            "/$defs/LendingTerms",
+            format!("home: a\njobs: {{ for: {{ b: {{ {unknown} }} }} }}\n"),
+            "jobs.for.b",
+        ),
+        ("/$defs/Backup", service(&format!("backup: {{ {unknown} }}")), "services.w.backup"),
+        ("/$defs/BackupKeep", format!("home: a\nbackup: {{ keep: {{ {unknown} }} }}\n"), "backup.keep"),
+        ("/$defs/Health", service(&format!("healthcheck: {{ {unknown} }}")), "services.w.healthcheck"),
         ("/$defs/MailExpiry", setting("mail", "expire"), "services.w.settings.expire"),
         ("/$defs/CertificateSettings", setting("mail", "certificate"), "certificate"),
         ("/$defs/ContributionLimit", setting("yacy", "contribute"), "services.w.settings.contribute"),
         (
             "/$defs/CrawledSite",
-            service(&format!("recipe: yacy, settings: {{ sites: [{{ {z} }}] }}")),
+            service(&format!("recipe: yacy, settings: {{ sites: [{{ {unknown} }}] }}")),
             "services.w.settings.sites",
         ),
     ];
+
+    // Every definition that refuses unknown keys has a case.
     for (name, definition) in schema["$defs"].as_object().expect("definitions") {
         if definition["additionalProperties"] == false && name != "Service" {
             let pointer = format!("/$defs/{name}");
             assert!(cases.iter().any(|(it, ..)| *it == pointer), "add a case for {pointer}");
         }
     }
+
     for (pointer, text, path) in cases {
-        let read = known(&text, path);
+        let read = known_keys(&text, path);
         assert_eq!(keys(&schema, pointer), read, "{pointer}");
     }
+
     // The schema of a service also has the keys that are ignored with a warning.
-    let read = known(&service(z), "services.w");
+    let read = known_keys(&service(unknown), "services.w");
     let described = keys(&schema, "/$defs/Service");
     assert!(read.is_subset(&described), "{:?}", read.difference(&described));
 }

@@ -1,4 +1,4 @@
-//! What a declaration may have of passwords is sealed in the state, and masked in what people read.
+//! The passwords of a declaration are sealed in the state, and masked in what people read.
 
 use super::apps::read;
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use thermidor_model::spec::{
 };
 use thermidor_yaml::{difference, no_files};
 
-/// Puts `${PW}` wherever a Compose file may have a password.
+/// A Compose file with `${PW}` wherever it may have a password.
 const COMPOSE: &str = r#"
 services:
   db:
@@ -60,6 +60,7 @@ fn a_sealed_declaration_has_no_variable_and_opens_as_it_was() {
     assert_eq!(serde_json::to_string(&clear).unwrap().matches("hunter2").count(), 15);
     let stored = serde_json::to_string(&spec).unwrap();
     assert!(!stored.contains("hunter2") && !stored.contains("abc-123"), "{stored}");
+
     for (name, service) in &spec.services {
         assert_eq!(values.open(service).unwrap(), clear.services[name]);
         assert_eq!(SealedValues::default().open(service), Err(UnknownPlaceholder));
@@ -97,6 +98,7 @@ fn home_yaml_itself_is_sealed_if_it_spells_out_a_variable() {
         ("x-all: &all { environment: { PW: hunter2 } }\napps: { a: { <<: *all } }", true),
         ("apps: { a: { environment: { PW: \"secret:pw\", TZ: \"${TZ}\" } }, b: ./b }", false),
     ];
+
     for (given, is_sealed) in cases {
         let mut text = given.to_string();
         let values = seal_text(&mut text);
@@ -118,12 +120,14 @@ fn a_witness_has_the_rest_of_the_text_and_cannot_apply_it() {
         assert!(!text.contains("hunter"), "{text}");
         text
     };
+
     for line in ["PW: hunter2", "PW: 'hunter''2' # mine", "PW: \"hunter2\"", "PW: 1234\n      B: hunter3"] {
         let text = shown(line);
         assert!(text.contains("home: maison\n") && text.contains("PW: \"(sealed)\""), "{text}");
         let read = thermidor_yaml::parse(&text, "home.yaml", &BTreeMap::new(), &no_files);
         assert!(read.unwrap_err().render(false).contains("a witness has printed this file"));
     }
+
     for line in [
         "PW: |\n        hunter1\n        hunter2",
         "PW: hunter1\n        hunter2",
@@ -140,6 +144,7 @@ fn a_witness_sees_every_change_but_that_of_a_sealed_value() {
         assert!(old.assume_values_of(new));
         difference(Some(&old), new, &State::default()).to_string()
     };
+
     let mut new = home("b");
     assert_eq!(changes(&new), "nothing changes\n");
     new.services.get_mut("notes").unwrap().environment.remove("MODE");
@@ -163,12 +168,13 @@ fn a_password_outside_of_the_sealed_values_is_named() {
         let (spec, _, used) = read.unwrap_or_else(|errors| panic!("{}", errors.render(false)));
         spec.unsealed_passwords(&used).join("\n")
     };
+
     assert_eq!(warnings("command: [ $DB_PASSWORD ]", "http://plug/on?turn=on"), "");
     assert!(warnings("user: $DB_PASSWORD", "http://plug/on").contains("the value of DB_PASSWORD: wiki"));
     assert_eq!(warnings("", "http://me:pw@plug/on"), "");
 }
 
-/// Has `hunter2` wherever a sensor, a plug, filler or a channel may have a password.
+/// A home with `hunter2` wherever a sensor, a plug, filler or a channel may have a password.
 const SETTINGS: &str = r#"
 home: maison
 outdoor: { http: "https://weather.example/hunter2/now", unit: C }
@@ -264,9 +270,11 @@ fn text_from_the_engine_loses_its_passwords_and_stays_readable() {
             "can't reach https://host/a?b=1, token=*** é",
         ),
     ];
+
     for (text, masked) in cases {
         assert_eq!(mask.apply(text), masked);
     }
+
     let harmless = "postgres: authentication required for /var/lib/data, yes; password= is empty";
     assert_eq!(mask.apply(harmless), harmless);
 }
@@ -282,6 +290,7 @@ fn a_difference_shows_urls_without_login_and_query_and_still_sees_them_change() 
         let read = thermidor_yaml::parse(&text, "home.yaml", &BTreeMap::new(), &no_files);
         read.unwrap_or_else(|errors| panic!("{}", errors.render(false))).0
     };
+
     let shown = difference(Some(&with("hunter2")), &with("hunter3"), &State::default()).to_string();
     assert!(!shown.contains("hunter"), "{shown}");
     assert!(shown.contains("-> 2000 W, on http://plug/on, off http://plug/cm"), "{shown}");

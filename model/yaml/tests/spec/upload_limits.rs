@@ -54,6 +54,7 @@ fn a_change_is_shown() {
 fn a_friends_limit_by_hours_is_read_and_shown() {
     let old = with_friends_up("1m").unwrap();
     let new = with_friends_up("{ '07:00-23:00': 256k }").unwrap();
+
     let Some(RecipeSpec::Vault(vault)) = &new.services["vault"].recipe else { panic!("no vault") };
     let (_, terms) = vault.terms(&"alpes".parse().unwrap());
     assert_eq!(terms.up_bytes_s, None);

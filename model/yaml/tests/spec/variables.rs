@@ -23,8 +23,12 @@ const ALL: [&str; 7] =
 /// Reads the home with `changed` instead of the line of that variable. A name alone leaves it out.
 fn read(changed: &str) -> (HomeSpec, UsedVariables) {
     let name = changed.split('=').next().unwrap();
-    let kept = ALL.into_iter().filter(|line| !line.starts_with(&format!("{name}=")));
-    let lines: Vec<&str> = kept.chain(changed.contains('=').then_some(changed)).collect();
+    let mut lines: Vec<&str> =
+        ALL.into_iter().filter(|line| !line.starts_with(&format!("{name}="))).collect();
+    if changed.contains('=') {
+        lines.push(changed);
+    }
+
     let with = |is_own: bool| {
         lines.iter().filter(|line| line.starts_with("OWN") == is_own).map(|l| format!("{l}\n")).collect()
     };
@@ -38,6 +42,7 @@ fn read(changed: &str) -> (HomeSpec, UsedVariables) {
     };
     let site = lines.iter().filter_map(|line| line.strip_prefix("SITE="));
     let env: BTreeMap<String, String> = site.map(|site| ("SITE".into(), site.into())).collect();
+
     let read = parse_with_variables(HOME, "home.yaml", &env, &files);
     let (spec, _, used) = read.unwrap_or_else(|errors| panic!("{}", errors.render(false)));
     (spec, used)
@@ -46,19 +51,19 @@ fn read(changed: &str) -> (HomeSpec, UsedVariables) {
 fn guarded(changed: &str, knows_variables: bool) -> (Difference, Vec<String>) {
     let (old, before) = read("");
     let (new, now) = read(changed);
-    let mut out = difference(Some(&old), &new, &State::default());
+    let mut plan = difference(Some(&old), &new, &State::default());
     let former = FormerDeclaration { spec: &old, variables: knows_variables.then_some(&before) };
-    let warnings = guard_variables(Some(&former), &new, &now, &mut out);
-    (out, warnings)
+    let warnings = guard_variables(Some(&former), &new, &now, &mut plan);
+    (plan, warnings)
 }
 
 #[test]
 fn a_password_that_has_never_had_a_value_is_refused_only_where_it_is_new() {
     let (spec, lacking) = read("DB_PASSWORD");
     let refusals = |former: Option<&FormerDeclaration<'_>>, now: &UsedVariables| {
-        let mut out = Difference::default();
-        guard_variables(former, &spec, now, &mut out);
-        out.refusals
+        let mut plan = Difference::default();
+        guard_variables(former, &spec, now, &mut plan);
+        plan.refusals
     };
 
     let [refusal] = &refusals(None, &lacking)[..] else { panic!("only the password is refused") };
@@ -79,8 +84,8 @@ fn a_password_that_has_never_had_a_value_is_refused_only_where_it_is_new() {
 #[test]
 fn a_missing_password_is_refused_also_within_a_text_with_a_default_or_passed_on() {
     for name in ["DB_PASSWORD", "API_KEY", "SALT"] {
-        let (out, _) = guarded(name, true);
-        let [refusal] = &out.refusals[..] else { panic!("{out:?}") };
+        let (plan, _) = guarded(name, true);
+        let [refusal] = &plan.refusals[..] else { panic!("{plan:?}") };
         assert!(refusal.starts_with(&format!("the variable {name} of wiki had a value")), "{refusal}");
         assert!(refusal.contains("home-yaml --to") && refusal.contains(&format!("`{name}=`")), "{refusal}");
     }
@@ -89,8 +94,8 @@ fn a_missing_password_is_refused_also_within_a_text_with_a_default_or_passed_on(
 #[test]
 fn so_is_one_whose_optional_env_file_is_missing_but_not_one_whose_file_is_empty() {
     for knows_variables in [true, false] {
-        let (out, _) = guarded("b.env", knows_variables);
-        let [refusal] = &out.refusals[..] else { panic!("{out:?}") };
+        let (plan, _) = guarded("b.env", knows_variables);
+        let [refusal] = &plan.refusals[..] else { panic!("{plan:?}") };
         let start = "the variable MAIL_TOKEN of wiki had a value, and wiki/b.env is missing now";
         assert!(refusal.starts_with(start), "{refusal}");
     }
@@ -100,12 +105,12 @@ fn so_is_one_whose_optional_env_file_is_missing_but_not_one_whose_file_is_empty(
 #[test]
 fn any_other_missing_variable_is_shown_and_stops_no_script() {
     for (name, what) in [("TITLE", "apps.wiki.${TITLE}"), ("SITE", "${SITE}")] {
-        let (out, warnings) = guarded(name, true);
-        assert!(!out.removes_or_loses() && out.refusals.is_empty(), "{out:?}");
+        let (plan, warnings) = guarded(name, true);
+        assert!(!plan.removes_or_loses() && plan.refusals.is_empty(), "{plan:?}");
         let [warning] = &warnings[..] else { panic!("{warnings:?}") };
         assert!(warning.starts_with(&format!("the variable {name} of ")), "{warning}");
         let line = format!("~ {what}  (it had a value and is not set now, so it becomes empty)");
-        assert_eq!(out.changes.last().unwrap().to_string(), line);
+        assert_eq!(plan.changes.last().unwrap().to_string(), line);
     }
 }
 
@@ -117,8 +122,8 @@ fn what_was_emptied_on_purpose_or_has_a_default_is_a_warning() {
         ("OWN=", "`wiki.a.environment.OWN` had a value and becomes empty"),
     ];
     for (changed, warning) in cases {
-        let (out, warnings) = guarded(changed, true);
-        assert!(!out.removes_or_loses() && out.refusals.is_empty(), "{out:?}");
+        let (plan, warnings) = guarded(changed, true);
+        assert!(!plan.removes_or_loses() && plan.refusals.is_empty(), "{plan:?}");
         assert_eq!(warnings, [warning]);
     }
 }
@@ -126,17 +131,17 @@ fn what_was_emptied_on_purpose_or_has_a_default_is_a_warning() {
 #[test]
 fn another_value_is_no_loss_although_a_variable_was_never_set() {
     for knows_variables in [true, false] {
-        let (out, warnings) = guarded("DB_PASSWORD=other", knows_variables);
-        assert_eq!((out.changes.len(), out.removes_or_loses(), warnings.len()), (1, false, 0), "{out:?}");
+        let (plan, warnings) = guarded("DB_PASSWORD=other", knows_variables);
+        assert_eq!((plan.changes.len(), plan.removes_or_loses(), warnings.len()), (1, false, 0), "{plan:?}");
     }
 }
 
 #[test]
 fn a_home_that_an_earlier_version_has_declared_is_asked_too() {
-    let (out, _) = guarded("DB_PASSWORD", false);
+    let (plan, _) = guarded("DB_PASSWORD", false);
     let line =
         "~ apps.wiki.${DB_PASSWORD}  (it may have had a value and is not set now, so it becomes empty)";
-    assert!(out.removes_or_loses() && out.to_string().contains(line), "{out}");
+    assert!(plan.removes_or_loses() && plan.to_string().contains(line), "{plan}");
 }
 
 #[test]
@@ -152,17 +157,19 @@ fn a_password_is_also_known_by_its_url_and_when_it_was_spelled_out_before() {
             };
             parse_with_variables(HOME, "home.yaml", &BTreeMap::new(), &files).unwrap()
         };
+
         let (old, _, before) = read(before);
         let (new, _, now) = read((after, ""));
-        let mut out = difference(Some(&old), &new, &State::default());
+        let mut plan = difference(Some(&old), &new, &State::default());
         guard_variables(
             Some(&FormerDeclaration { spec: &old, variables: Some(&before) }),
             &new,
             &now,
-            &mut out,
+            &mut plan,
         );
-        out.refusals.len()
+        plan.refusals.len()
     };
+
     assert_eq!(refusals(("DB_PASSWORD: hunter2", ""), "DB_PASSWORD: $DB_PASSWORD"), 1);
     assert_eq!(refusals(("DB_PASSWORD: hunter2", ""), "DB_PASSWORD: $OTHER"), 1);
     assert_eq!(refusals(("URL: $URL", "URL=pg://me:hunter2@db"), "URL: $URL"), 1);

@@ -29,9 +29,9 @@ fn site<'s>(spec: &'s HomeSpec, name: &str) -> &'s WebSite {
 }
 
 #[track_caller]
-fn assert_refused(services: &[&str], words: &str) {
+fn assert_refused(services: &[&str], expected: &str) {
     let errors = read(services).unwrap_err();
-    assert!(errors.problems.len() == 1 && errors.to_string().contains(words), "{errors}");
+    assert!(errors.problems.len() == 1 && errors.to_string().contains(expected), "{errors}");
 }
 
 #[test]
@@ -39,6 +39,7 @@ fn the_first_site_brings_what_a_bare_recipe_gives() {
     let brought = spec(&[&notes("Notes.Example.org.")]);
     assert_eq!(brought, spec(&[&notes("notes.example.org"), "web: { recipe: web }"]));
     assert_eq!(site(&brought, "notes.example.org").port, 3000);
+
     let server = &brought.services["web"];
     assert_eq!(server.ports.iter().map(|port| port.published).collect::<Vec<_>>(), [80, 443]);
     assert!(brought.volumes.contains_key(&server.volumes[0].volume));
@@ -52,9 +53,11 @@ fn security_updates_are_on_unless_home_yaml_turns_them_off() {
     let plain = spec(&["web: { recipe: web }"]);
     assert_eq!(with("true"), plain);
     assert!(!serde_json::to_string(&plain).unwrap().contains("auto_update"), "an upgrade changes nothing");
+
     let off = difference(Some(&plain), &with("false"), &joined(1));
     assert!(off.changes.iter().any(|change| change.what.ends_with("auto_update")), "{off:?}");
     assert!(!off.refusals.concat().contains("auto_update"), "{off:?}");
+
     assert_refused(&["web: { recipe: web, settings: { auto_update: weekly } }"], "auto_update");
 }
 
@@ -68,6 +71,7 @@ fn the_certificates_outlast_the_last_site() {
         done(&mut state, command);
         plan.to_string()
     };
+
     let first = apply(spec(&[&notes("notes.lan")]));
     assert!(first.contains("+ services.notes.web: notes.lan at port 3000, signed by the home"), "{first}");
     let without = apply(spec(&[&notes("[]")]));
@@ -85,6 +89,7 @@ fn the_home_signs_the_names_of_the_lan() {
         home.sites().map(|(_, site)| &site.name).filter(|n| !settings.is_signed_at_home(n)).collect();
     assert_eq!(public, ["a.milan"]);
     assert_eq!(settings.home_names.iter().collect::<Vec<_>>(), ["a.example.org", "nas"]);
+
     let (_, notices) = read(&[&notes("nas.fritz.box")]).unwrap();
     assert!(notices[0].message.contains("authority: home"), "{notices:?}");
 }
@@ -104,9 +109,11 @@ fn a_site_keeps_its_inner_port_and_avoids_published_ones() {
     let port = site(&alone, "notes.lan").inner_port;
     assert!(port > 60_999);
     assert_eq!(site(&spec(&[&notes("[ a.lan, notes.lan ]")]), "notes.lan").inner_port, port);
+
     let crowded = spec(&[&notes("notes.lan"), &format!("game: {{ image: game, ports: [ \"{port}:1\" ] }}")]);
     let other = site(&crowded, "notes.lan").inner_port;
     assert_ne!(other, port);
+
     let mut later = alone;
     later.keep_inner_ports(Some(&crowded));
     assert_eq!(site(&later, "notes.lan").inner_port, other);
@@ -119,6 +126,7 @@ fn the_port_of_a_site_is_left_to_the_web_server() {
     assert!(home.services["a"].ports.is_empty() && home.services["b"].ports.is_empty());
     assert_eq!(notices[0].message, "a does not publish port 80: it is reached as a.lan");
     assert_refused(&[&on_80("a"), "b: { image: x, ports: [ \"443:443\" ] }"], "as in `\"8443:443\"`");
+
     let elsewhere = "web: { recipe: web, ports: [ \"8443:443\" ] }";
     assert_eq!(spec(&[&on_80("a"), elsewhere]).services["a"].ports.len(), 1);
     assert_refused(&[&on_80("a"), &on_80("b"), elsewhere], "port 80 is published by a and by b");
@@ -126,7 +134,7 @@ fn the_port_of_a_site_is_left_to_the_web_server() {
 
 #[test]
 fn a_wrong_site_is_refused_with_what_to_write() {
-    for (web, words) in [
+    for (web, expected) in [
         ("\"https://cloud.example.org/login\"", "write only `cloud.example.org`"),
         ("\"*.example.org\"", "no certificates for wildcards"),
         ("bücher.example", "Punycode"),
@@ -138,8 +146,9 @@ fn a_wrong_site_is_refused_with_what_to_write() {
         ("{ name: a.lan, authority: hom }", "did you mean `home`?"),
         ("{ port: 80 }", "needs `name:`"),
     ] {
-        assert_refused(&[&notes(web)], words);
+        assert_refused(&[&notes(web)], expected);
     }
+
     assert_refused(&["a: { image: x, web: a.lan }"], "`web: { name: a.lan, port: PORT }`");
     let two = "a: { image: x, ports: [ \"1:3000\", \"2:9000\" ], web: a.lan }";
     assert_refused(&[two], "`web: { name: a.lan, port: 3000 }` or `web: { name: a.lan, port: 9000 }`");
@@ -149,7 +158,7 @@ fn a_wrong_site_is_refused_with_what_to_write() {
 fn a_wrong_web_server_is_refused() {
     assert_refused(&["web: { image: nginx }", &notes("a.lan")], "`https: { recipe: web }`");
     assert_refused(&["a: { recipe: web }", "b: { recipe: web }"], "both have `recipe: web`");
-    for (more, words) in [
+    for (more, expected) in [
         ("ports: [ \"80:80\" ]", "must lead to 443"),
         ("image: caddy", "the recipe has its own"),
         ("web: a.lan", "no pages to show"),
@@ -157,7 +166,7 @@ fn a_wrong_web_server_is_refused() {
         ("settings: { acme: \"http://ca.lan/\" }", "is not the URL of an ACME directory"),
         ("settings: { acme: \"https://{env.HOME}/\" }", "is not the URL of an ACME directory"),
     ] {
-        assert_refused(&[&format!("web: {{ recipe: web, {more} }}")], words);
+        assert_refused(&[&format!("web: {{ recipe: web, {more} }}")], expected);
     }
 }
 
@@ -185,13 +194,14 @@ fn the_part_and_port_of_an_app_are_found() {
     assert_eq!((found.part.as_deref(), found.port, found.tls), (Some("front"), 80, false));
     let cloud = &home.services["cloud"];
     assert!(cloud.ports.is_empty() && cloud.app.as_ref().unwrap().ports().count() == 0);
-    for (keys, words) in [
+
+    for (keys, expected) in [
         ("web: cloud.lan", "`ports: { 443: none }`"),
         ("web: { name: cloud.lan, part: frnt }", "write one of these: db, front"),
         ("web: { name: cloud.lan, port: 9000 }", "`web: { name: cloud.lan, part: front, port: 9000 }`"),
     ] {
         let errors = with_app(keys).unwrap_err().to_string();
-        assert!(errors.contains(words), "{errors}");
+        assert!(errors.contains(expected), "{errors}");
     }
 }
 
@@ -209,6 +219,7 @@ fn a_site_is_kept_at_the_provider_of_mails_domain_or_else_of_the_web_server() {
         let text = |site: KeptSite| format!("{} {} {}", site.name, site.dns.provider.name, site.is_for_lan);
         Vec::from_iter(spec(services).kept_sites().into_iter().map(text))
     };
+
     let web = "web: { recipe: web, settings: { dns: { provider: gandi, token: secret:web/dns } } }";
     assert_eq!(kept(&[&sites, &mail]), ["a.example.org desec true"]);
     assert_eq!(kept(&[&sites, web, &mail]), ["a.example.org desec true", "b.example.net gandi false"]);
@@ -233,6 +244,7 @@ fn mail_brings_the_web_server_for_what_it_needs() {
         assert_eq!(home.sites().count(), usize::from(settings.contains("calendars")));
         home.web_names().into_iter().map(|(_, name)| name).collect()
     };
+
     assert!(names("pages: false").is_empty());
     assert_eq!(names("certificate: acme"), ["mail.example.org"]);
     assert_eq!(names("calendars: true"), ["mail.example.org"]);
@@ -270,9 +282,11 @@ fn the_policy_is_enforced_and_the_warning_ends_once_mail_has_its_certificate() {
     let service = thermidor_model::testing::mail();
     let command = declare(&state, spec(&[&mail("domain: example.org, certificate: acme, pages: true")]));
     done(&mut state, command);
+
     let testing = "version: STSv1\r\nmode: testing\r\nmx: mail.example.org\r\nmax_age: 86400\r\n";
     assert_eq!(sts::policy(&state, &service), testing);
     let id = sts::policy_id(&state, &service);
+
     for chain in ["first", "second", "third"] {
         let change = AcmeChange { hostname: "mail.example.org".into(), chain_pem: chain.into() };
         state.mail.entry(service.clone()).or_default().acme.change(&change);

@@ -34,19 +34,21 @@ fn with_web(web: &str) -> Result<HomeSpec, SpecErrors> {
 
 #[test]
 fn labels_lead_to_a_line_that_is_accepted_and_to_what_it_leaves_out() {
-    let (_, said) = app(LABELLED);
+    let (_, messages) = app(LABELLED);
     let left_out = "That leaves out some of the rule of the router secure, the middleware login@file,";
-    assert!(said.contains(&format!("`web: {PROPOSED}`. {left_out}")), "{said}");
+    assert!(messages.contains(&format!("`web: {PROPOSED}`. {left_out}")), "{messages}");
     assert!(with_web("wiki.lan").unwrap_err().to_string().contains(PROPOSED));
+
     let sites = &with_web(PROPOSED).unwrap().services["wiki"].web;
     assert_eq!((sites[1].address().as_str(), sites[1].strip_path), ("wiki.lan/api", true));
     assert_ne!(sites[0].inner_port, sites[1].inner_port);
+
     assert_eq!(app(&format!("{LABELLED}  proxy: {{ image: 'traefik:v3' }}\n")).1, "");
 }
 
 #[test]
 fn a_path_is_plain_and_unique_and_does_not_open_the_rest_of_its_name() {
-    for (keys, why) in [
+    for (keys, expected) in [
         ("path: b", "is not a path"),
         ("path: '/b/*'", "is not a path"),
         ("path: '/{env.HOME}'", "is not a path"),
@@ -59,6 +61,6 @@ fn a_path_is_plain_and_unique_and_does_not_open_the_rest_of_its_name() {
             "[ {{ name: a.lan, port: 3000, path: /a }}, {{ name: a.lan, port: 9000, {keys} }} ]"
         ))
         .unwrap_err();
-        assert!(errors.to_string().contains(why), "{errors}");
+        assert!(errors.to_string().contains(expected), "{errors}");
     }
 }

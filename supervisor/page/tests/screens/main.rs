@@ -34,7 +34,7 @@ const ANYBODY: [Option<PageRole>; 4] = [None, Some(Read), Some(Family), Some(Adm
 
 static HOMES: LazyLock<Vec<StoredHome>> = LazyLock::new(states::all);
 
-/// Of the home with that name, or of all.
+/// The pages of the home with that name, or of all homes.
 fn pages(name: Option<&str>, roles: &[Option<PageRole>], languages: &[Language]) -> Vec<Page> {
     let mut all = Vec::new();
     for home in HOMES.iter().filter(|home| name.is_none_or(|name| home.name == name)) {
@@ -62,11 +62,11 @@ fn unescaped(text: &str) -> String {
     text.replace("&quot;", "\"").replace("&lt;", "<").replace("&gt;", ">").replace("&amp;", "&")
 }
 
-/// What a person reads or hears, piece by piece, but for commands and what is marked as another language.
+/// The texts that a person reads or hears, except commands and what is marked as another language.
 fn texts(html: &str, language: Language) -> Vec<String> {
     let mut found = Vec::new();
     let mut open = Vec::new();
-    for (tag, text) in html.split('<').skip(2).map(|piece| piece.split_once('>').unwrap()) {
+    for (tag, text) in html.split('<').skip(2).map(|chunk| chunk.split_once('>').unwrap()) {
         let own = between(tag, " lang=\"", "\"").next().map(|code| code == language.code());
         let is_read = own.or(open.last().copied()).unwrap_or(true) && tag != "code";
         if tag.starts_with('/') {
@@ -74,18 +74,23 @@ fn texts(html: &str, language: Language) -> Vec<String> {
         } else if !tag.ends_with('/') && !["meta ", "link ", "input "].iter().any(|it| tag.starts_with(it)) {
             open.push(is_read);
         }
-        found.extend(between(tag, "aria-label=\"", "\"").filter(|_| is_read).map(unescaped));
-        found.extend((open.last() == Some(&true) && !text.trim().is_empty()).then(|| unescaped(text)));
+
+        if is_read {
+            found.extend(between(tag, "aria-label=\"", "\"").map(unescaped));
+        }
+        if open.last() == Some(&true) && !text.trim().is_empty() {
+            found.push(unescaped(text));
+        }
     }
     assert!(open.is_empty(), "an element is not closed");
     found
 }
 
 /// Each form that does something to the home.
-fn deeds(html: &str) -> impl Iterator<Item = (PageAction, &str)> {
+fn action_forms(html: &str) -> impl Iterator<Item = (PageAction, &str)> {
     between(html, "<form", "</form>").filter_map(|form| {
-        let deed = between(form, "name=\"deed\" value=\"", "\"").next()?;
-        Some((serde_json::from_str(&unescaped(deed)).unwrap(), form))
+        let action = between(form, "name=\"deed\" value=\"", "\"").next()?;
+        Some((serde_json::from_str(&unescaped(action)).unwrap(), form))
     })
 }
 
@@ -102,13 +107,15 @@ fn every_page_is_whole_and_has_no_inline_style_or_script() {
             );
             assert!(!tag.contains("NaN"), "{page}: {tag}");
         }
+
         let ids = Vec::from_iter(between(html, " id=\"", "\""));
         assert_eq!(BTreeSet::from_iter(&ids).len(), ids.len(), "{page} has an id twice: {ids:?}");
         for target in between(html, "href=\"#", "\"") {
             assert!(ids.contains(&target), "{page} has no #{target}");
         }
-        let words = texts(html, page.language).join(" ");
-        assert!(!["{}", "`", "NaN"].iter().any(|it| words.contains(it)), "{page}: {words}");
+
+        let text = texts(html, page.language).join(" ");
+        assert!(!["{}", "`", "NaN"].iter().any(|it| text.contains(it)), "{page}: {text}");
     }
 }
 
@@ -149,9 +156,9 @@ fn names_and_messages_stay_text() {
 #[test]
 fn home_has_no_word_of_the_cluster() {
     for page in pages(None, &ANYBODY, &[English]).iter().filter(|page| page.path == "/") {
-        let words = texts(&page.html, English).join(" ").to_lowercase();
+        let text = texts(&page.html, English).join(" ").to_lowercase();
         for jargon in ["quorum", "epoch", "replica", "lease", "generation"] {
-            assert!(!words.split(' ').any(|word| word.starts_with(jargon)), "{page}: {words}");
+            assert!(!text.split(' ').any(|word| word.starts_with(jargon)), "{page}: {text}");
         }
     }
 }
@@ -173,15 +180,16 @@ fn each_of_the_admins_problems_has_a_remedy_and_at_most_two_buttons() {
 #[test]
 fn only_the_admin_has_the_admins_buttons_and_each_shows_its_command() {
     for page in pages(None, &ANYBODY, &[English]) {
-        for (deed, form) in deeds(&page.html).filter(|(deed, _)| deed.needs() != Right::Heat) {
+        for (action, form) in action_forms(&page.html).filter(|(action, _)| action.needs() != Right::Heat) {
             assert_eq!(page.role, Some(Admin), "{page}: {form}");
             if form.contains("<select") || form.contains("<label") {
                 assert!(!form.contains("thermidor"), "its command would have placeholders: {form}");
                 continue;
             }
             let shown = unescaped(between(form, "<code>", "</code>").next().unwrap_or_default());
-            assert_eq!(shown, deed.command(), "{page}");
+            assert_eq!(shown, action.command(), "{page}");
         }
+
         for place in ["/apps", "/backups", "/system", "/edit", "/add"] {
             assert!(page.role == Some(Admin) || !page.html.contains(&format!("href=\"{place}")), "{page}");
         }
@@ -191,11 +199,12 @@ fn only_the_admin_has_the_admins_buttons_and_each_shows_its_command() {
 #[test]
 fn a_room_has_minus_and_plus_only_if_they_would_change_its_heat() {
     let rooms = |home, role| {
-        let radiator = |(deed, _)| {
-            if let PageAction::Target { radiator, .. } = deed { Some(radiator.to_string()) } else { None }
+        let radiator = |(action, _)| {
+            if let PageAction::Target { radiator, .. } = action { Some(radiator.to_string()) } else { None }
         };
-        Vec::from_iter(deeds(&home_screen(home, role)).filter_map(radiator))
+        Vec::from_iter(action_forms(&home_screen(home, role)).filter_map(radiator))
     };
+
     assert_eq!(rooms("lived-in", Admin), ["salon", "chambre", "ballon"], "the study is silent");
     assert_eq!(rooms("lived-in", Family), ["salon", "chambre"], "the tank is the admin's");
     assert_eq!(rooms("lived-in", Read), [""; 0]);
@@ -207,14 +216,16 @@ fn a_room_has_minus_and_plus_only_if_they_would_change_its_heat() {
 #[test]
 fn without_a_majority_nothing_can_be_changed_and_the_page_says_why() {
     for page in pages(Some("no-majority"), &ANYBODY, &[English]) {
-        for (_, form) in deeds(&page.html).filter(|(deed, _)| deed.is_change()) {
+        for (_, form) in action_forms(&page.html).filter(|(action, _)| action.is_change()) {
             assert!(between(form, "<button", ">").all(|it| it.contains(" disabled")), "{page}: {form}");
             assert!(page.html.contains("id=\"frozen\""), "{page}");
         }
     }
-    let words = texts(&home_screen("no-majority", Family), English).concat();
-    for said in ["Mail and apps are stopped. 2 of 4 computers don’t answer.", "Study, Bedroom", "20.3°"] {
-        assert!(words.contains(said), "{words}");
+
+    let text = texts(&home_screen("no-majority", Family), English).concat();
+    for expected in ["Mail and apps are stopped. 2 of 4 computers don’t answer.", "Study, Bedroom", "20.3°"]
+    {
+        assert!(text.contains(expected), "{text}");
     }
 }
 
@@ -245,12 +256,12 @@ fn the_first_sensor_comes_with_its_broker_which_the_editor_would_refuse() {
 #[test]
 fn a_new_home_shows_the_next_steps_and_nothing_about_heat() {
     for home in ["undeclared", "new"] {
-        let words = texts(&home_screen(home, Admin), English).concat();
-        for said in ["The home is ready.", "Mail for the family"] {
-            assert!(words.contains(said), "{home}: {words}");
+        let text = texts(&home_screen(home, Admin), English).concat();
+        for expected in ["The home is ready.", "Mail for the family"] {
+            assert!(text.contains(expected), "{home}: {text}");
         }
-        for unsaid in ["°", "\u{a0}W", "heat", "sensor", "thermometer"] {
-            assert!(!words.contains(unsaid), "{home}: {unsaid}: {words}");
+        for unexpected in ["°", "\u{a0}W", "heat", "sensor", "thermometer"] {
+            assert!(!text.contains(unexpected), "{home}: {unexpected}: {text}");
         }
     }
 }
@@ -261,6 +272,7 @@ fn the_familys_screens_have_no_english_left_in_french_or_german() {
     let shared = "maison local salon bureau living room study bedroom hot water mail nextcloud photos wiki app apps marie paul \
                   example org https english kwh sha server port tls start jan feb apr jun jul aug sep nov";
     let is_shared = |word: &str| word.len() < 3 || shared.split(' ').any(|it| it == word);
+
     let in_language = |language| pages(None, &[None, Some(Family)], &[language]);
     let originals = in_language(English);
     for translated in [French, German].map(in_language) {
@@ -302,6 +314,7 @@ fn home_loads_in_25_kb() {
         packer.write_all(text.as_bytes()).unwrap();
         packer.finish().unwrap().len()
     };
+
     let assets: usize = ASSETS.iter().map(|(.., text)| packed_bytes(text)).sum();
     for page in pages(None, &[Some(Family), Some(Admin)], &[English]).iter().filter(|page| page.path == "/") {
         let bytes = assets + packed_bytes(&page.html);
@@ -344,21 +357,25 @@ fn the_family_is_told_whether_the_tie_breaker_protects_the_home() {
         status.address = Some(AddressLine { address: "192.0.2.9/24".into(), holder: None, trouble: None });
         status.problems.clear();
         for line in &mut status.services {
-            (line.state, line.can_fail_over) = (thermidor_api::states::ServiceState::Runs, true);
+            line.state = thermidor_api::states::ServiceState::Runs;
+            line.can_fail_over = true;
         }
+
         let mut spare = vec!["salon".to_owned(), "bureau".to_owned()];
         let keep_on = if armed { Vec::new() } else { spare.split_off(1) };
         status.verdict.as_mut().unwrap().plugs = Some(Plugs { keep_on, spare, armed, ..Plugs::default() });
+
         let (_, html) = home.pages(Some(Family), language).into_iter().find(|(path, _)| path == "/").unwrap();
         String::from_iter(between(&html, "id=\"plugs\"", "</section>"))
     };
-    for (armed, language, words) in [
+
+    for (armed, language, expected) in [
         (true, English, "Living room or Study off, but not both"),
         (true, French, "continue de fonctionner"),
         (false, German, "ein einziger Ausfall"),
     ] {
         let card = card(armed, language);
-        assert!(card.contains(words), "{card}");
+        assert!(card.contains(expected), "{card}");
     }
 }
 
@@ -367,8 +384,10 @@ fn estimates_are_marked_and_an_idle_machine_does_nothing_useful() {
     let mut home = states::all().into_iter().find(|home| home.name == "restore").unwrap();
     for is_metered in [false, true] {
         for heat in home.view.status.radiators.iter_mut().filter_map(|line| line.heat.as_mut()) {
-            (heat.given.useful_work, heat.is_metered) = (0.0, is_metered);
+            heat.given.useful_work = 0.0;
+            heat.is_metered = is_metered;
         }
+
         let (_, html) = home.pages(Some(Family), English).into_iter().find(|(path, _)| path == "/").unwrap();
         assert!(html.contains("~0\u{202f}%"), "{html}");
         let house = between(&html, "id=\"house\"", "</section>").next().unwrap();
@@ -388,10 +407,12 @@ fn the_to_do_about_notifications_leads_to_their_form() {
 #[test]
 fn a_waiting_restore_names_its_mailbox_and_its_disk_and_can_be_cancelled() {
     let mut home = states::all().into_iter().find(|home| home.name == "restore").unwrap();
-    let (mail, trouble) =
-        (thermidor_model::testing::mail(), "it is away: run `thermidor restore mail --from far`");
+    let mail = thermidor_model::testing::mail();
+    let trouble = "it is away: run `thermidor restore mail --from far`";
     let line = &mut home.view.status.restores[0];
-    (line.waits_for_a_person, line.state, line.trouble) = (false, "copying files".into(), trouble.into());
+    line.waits_for_a_person = false;
+    line.state = "copying files".into();
+    line.trouble = trouble.into();
     let obstacle = Some(Obstacle::Places(vec!["usb".parse().unwrap()]));
     let pending = PendingRestore { part: "marie".into(), obstacle, replaces_replica: false };
     home.view.pending_restores.insert(mail.clone(), pending);
@@ -403,10 +424,11 @@ fn a_waiting_restore_names_its_mailbox_and_its_disk_and_can_be_cancelled() {
         let html = &pages[path];
         assert!(html.contains("It waits for usb.") && !html.contains("--from"), "{path}: {html}");
     }
+
     for path in ["/mail", "/backups"] {
         let card = between(&pages[path], "id=\"restore-mail\"", "</section>").next().unwrap();
         assert!(card.contains(": marie</h2>") && !card.contains("Copying"), "{card}");
-        assert_eq!(deeds(card).next().unwrap().0, PageAction::CancelRestore { service: mail.clone() });
+        assert_eq!(action_forms(card).next().unwrap().0, PageAction::CancelRestore { service: mail.clone() });
     }
 }
 
@@ -429,5 +451,5 @@ fn the_admin_chooses_the_data_of_a_held_service() {
         PageAction::RestoreSnapshot { service: service.clone(), snapshot },
         PageAction::CancelRestore { service },
     ];
-    assert_eq!(Vec::from_iter(deeds(card).map(|(deed, _)| deed)), choices);
+    assert_eq!(Vec::from_iter(action_forms(card).map(|(action, _)| action)), choices);
 }

@@ -69,12 +69,12 @@ volumes:
 
 pub struct StoredHome {
     pub name: &'static str,
-    /// As an admin gets it.
+    /// The view as an admin gets it.
     pub view: HomeView,
     yaml: String,
     /// Whether it has a past: curves, events and energy.
     is_old: bool,
-    /// Stands in every free text, if it is not empty.
+    /// The text that replaces every free text, unless it is empty.
     planted: &'static str,
 }
 
@@ -92,6 +92,7 @@ fn report(state: &State, node: NodeId) -> Value {
         Some(_) if is_tank => (190.0, -3.0),
         Some(_) => [(64.0, 0.0), (238.0, 0.3), (120.0, -0.7)][node as usize % 3],
     };
+
     let heat = HeatReport {
         activity: Activity::Heating,
         limit_w: 250.0,
@@ -102,6 +103,7 @@ fn report(state: &State, node: NodeId) -> Value {
         capacity_kj_per_k: target_c.map(|_| 500.0),
         ..HeatReport::default()
     };
+
     let here = state.services.iter().filter(|(_, service)| service.active == Some(node));
     let running = json!({ "epoch": 1, "running": true, "healthy": true, "ended_count": 0, "detail": "" });
     let copies = state.volumes.iter().filter(|(_, volume)| volume.replicas.contains_key(&node));
@@ -109,6 +111,7 @@ fn report(state: &State, node: NodeId) -> Value {
         let role = if volume.active == Some(node) { "Active" } else { "Following" };
         (name, json!({ "epoch": 1, "state": role, "behind_bytes": 0, "used_bytes": volume.size_bytes / 3 }))
     });
+
     json!({
         "node": node, "temperature_c": target_c.map(|c| c + above_k), "target_c": target_c, "heat": heat,
         "demand_w": target_c.map(|_| 1.4 * power_w), "power_w": power_w, "service_w": {},
@@ -118,7 +121,7 @@ fn report(state: &State, node: NodeId) -> Value {
     })
 }
 
-/// The first radiator is always `salon`, and serves the page. `change` edits the state before the status is taken.
+/// Builds a home whose first radiator, `salon`, serves the page. `change` edits the state before the status is taken.
 fn home(
     name: &'static str,
     others: &[&str],
@@ -132,38 +135,49 @@ fn home(
     }
     if !yaml.is_empty() {
         let parsed = thermidor_yaml::parse(yaml, "home.yaml", &BTreeMap::new(), &thermidor_yaml::no_files);
-        let command = declare(&state, parsed.unwrap_or_else(|why| panic!("{name}: {why}")).0);
+        let command = declare(&state, parsed.unwrap_or_else(|error| panic!("{name}: {error}")).0);
         done(&mut state, command);
     }
-    let nodes = Vec::from_iter(state.members.keys().copied());
-    let heard = Vec::from_iter(nodes.iter().copied().filter(|node| !silent.contains(node)));
-    for (service, node) in state.services.values_mut().zip(heard.iter().cycle()) {
-        (service.active, service.epoch, service.since_ms) = (Some(*node), 1, NOW_MS - 50 * HOUR_MS);
+
+    // The reachable radiators take turns to run the services.
+    let nodes: Vec<_> = state.members.keys().copied().collect();
+    let reachable: Vec<_> = nodes.iter().copied().filter(|node| !silent.contains(node)).collect();
+    for (service, node) in state.services.values_mut().zip(reachable.iter().cycle()) {
+        service.active = Some(*node);
+        service.epoch = 1;
+        service.since_ms = NOW_MS - 50 * HOUR_MS;
     }
     for volume in state.volumes.values_mut() {
-        (volume.active, volume.epoch) = (state.services[&volume.service].active, 1);
+        volume.active = state.services[&volume.service].active;
+        volume.epoch = 1;
         let holders = volume.active.iter().chain(nodes.iter().filter(|it| Some(**it) != volume.active));
         volume.replicas = holders.take(3).map(|node| (*node, ReplicaId(*node))).collect();
-        volume.in_sync = volume.replicas.keys().copied().filter(|node| heard.contains(node)).collect();
+        volume.in_sync = volume.replicas.keys().copied().filter(|node| reachable.contains(node)).collect();
     }
     state.address.holder = Some(1);
     change(&mut state);
+
     let reason = json!({ "sentence": "it runs where most heat is wanted", "ranks": [] });
     let leader = LeaderView {
         leader: 1,
-        reports: heard.iter().map(|node| (*node, from(report(&state, *node)))).collect(),
-        silent_ms: nodes.iter().map(|it| (*it, if heard.contains(it) { 200 } else { 22 * 60_000 })).collect(),
+        reports: reachable.iter().map(|node| (*node, from(report(&state, *node)))).collect(),
+        silent_ms: nodes
+            .iter()
+            .map(|it| (*it, if reachable.contains(it) { 200 } else { 22 * 60_000 }))
+            .collect(),
         leading_ms: 50 * HOUR_MS,
         voters: nodes.iter().copied().take(5).collect(),
         reasons: state.services.keys().map(|name| (name.clone(), from(reason.clone()))).collect(),
         ..LeaderView::default()
     };
-    let mut status = HomeStatus::of(&state, (2 * heard.len() > nodes.len()).then_some(&leader));
+
+    let mut status = HomeStatus::of(&state, (2 * reachable.len() > nodes.len()).then_some(&leader));
     if !status.quorum {
         status.add_unreachable(&state, nodes.len(), &silent.iter().copied().collect());
         status.add_own_report(&state, &leader.reports[&1]);
     }
     status.verdict = Some(Verdict::of(&status, Some(&state), NOW_MS));
+
     let viewer = Viewer { person: "paul".into(), role: PageRole::Admin, is_secure: true };
     let view = HomeView::of(&state, status, viewer, "salon".into(), NOW_MS);
     StoredHome {
@@ -183,6 +197,7 @@ fn lived_in(name: &'static str, silent: &[NodeId]) -> StoredHome {
     });
     home.view.status.radiators[0].target_c = Some(21.0);
     home.view.backup_places = from(json!(["alpes", "bretagne"]));
+
     for (subject, friend, hours) in [("mail", "alpes", 1), ("mail", "bretagne", 15), ("photos", "alpes", 2)] {
         let made_ms = NOW_MS - hours * HOUR_MS;
         let test = json!({
@@ -219,7 +234,9 @@ fn failed_tests() -> StoredHome {
     for row in &mut home.view.backups {
         let test = row.line.drill.as_mut().expect("a test restore");
         test.inconclusive = row.line.subject == "photos";
-        row.line.missing.extend(test.inconclusive.then(|| "/mnt/raw".to_owned()));
+        if test.inconclusive {
+            row.line.missing.push("/mnt/raw".to_owned());
+        }
         test.failure = Some(if test.inconclusive { "there is no room" } else { "a pack is damaged" }.into());
     }
     home
@@ -237,29 +254,36 @@ fn restoring() -> StoredHome {
     home
 }
 
-/// A lived-in home with these words wherever a person or a program chooses them.
-fn planted(name: &'static str, words: &'static str) -> StoredHome {
-    let mut home = StoredHome { planted: words, ..restoring() };
+/// A lived-in home with `text` wherever a person or a program chooses the words.
+fn planted(name: &'static str, text: &'static str) -> StoredHome {
+    let mut home = StoredHome { planted: text, ..restoring() };
     let view = &mut home.view;
-    (home.name, home.yaml, view.viewer.person, view.status.home) =
-        (name, words.into(), words.into(), words.into());
+    home.name = name;
+    home.yaml = text.into();
+    view.viewer.person = text.into();
+    view.status.home = text.into();
     view.settings.titles =
-        view.rooms.keys().chain(view.apps.keys()).map(|it| (it.clone(), words.into())).collect();
+        view.rooms.keys().chain(view.apps.keys()).map(|it| (it.clone(), text.into())).collect();
     for line in &mut view.status.services {
-        (line.detail, line.reason) = (words.into(), words.into());
+        line.detail = text.into();
+        line.reason = text.into();
     }
-    view.status.restores.iter_mut().for_each(|restore| restore.state = words.into());
-    view.backups
-        .iter_mut()
-        .for_each(|row| (row.line.friend, row.line.failure) = (words.into(), Some(words.into())));
-    let problem = Problem::new(ProblemCode::ServiceSilent, format!("{words} `{words}`"));
-    let problem = problem.about(&thermidor_model::testing::mail()).with_hint(words);
+    for restore in &mut view.status.restores {
+        restore.state = text.into();
+    }
+    for row in &mut view.backups {
+        row.line.friend = text.into();
+        row.line.failure = Some(text.into());
+    }
+
+    let problem = Problem::new(ProblemCode::ServiceSilent, format!("{text} `{text}`"));
+    let problem = problem.about(&thermidor_model::testing::mail()).with_hint(text);
     let verdict = view.status.verdict.as_mut().expect("a verdict");
-    verdict.problems.push(Problem { meaning: Some(words.into()), ..problem.clone() });
+    verdict.problems.push(Problem { meaning: Some(text.into()), ..problem.clone() });
     verdict.to_do.push(problem);
     verdict.plugs = Some(Plugs {
         keep_on: vec!["cellar".into()],
-        spare: vec![words.into()],
+        spare: vec![text.into()],
         depend_on_two: vec![],
         with_backup_disk: vec![],
         armed: false,
@@ -295,6 +319,7 @@ impl StoredHome {
         let Some(comfort) = comfort else { return Vec::new() };
         let line = self.view.status.radiators.iter().find(|line| line.name == radiator);
         let end_ms = NOW_MS - line.and_then(|line| line.silent_ms).unwrap_or(0);
+
         let mut celsius = comfort.target_at(18 * 60);
         let point = |at_ms: u64| {
             let target_c = comfort.target_at((at_ms / 60_000 % 1440) as u16);
@@ -348,7 +373,9 @@ impl StoredHome {
                     let aliases = json!([{ "alias": self.text("postmaster"), "accounts": ["marie"], "from": "home.yaml" }]);
                     let queue = json!({ "messages": [message], "held": [] });
                     extras.mailboxes.push(self.mailbox(name, is_admin));
-                    extras.aliases_and_queues.extend(is_admin.then(|| (Ok(from(aliases)), Ok(from(queue)))));
+                    if is_admin {
+                        extras.aliases_and_queues.push((Ok(from(aliases)), Ok(from(queue))));
+                    }
                 }
             }
             Screen::Apps | Screen::App(_) if self.view.status.quorum => {
@@ -367,11 +394,13 @@ impl StoredHome {
             "device": self.text("Firefox on Linux"), "over_tls": true, "made_ms": NOW_MS, "seen_ms": NOW_MS
         });
         extras.logins = LoginList { logins: vec![from(login)], links: vec![self.link()] };
+
         let events = ["bureau has joined", "mail moved from bureau to salon", "home.yaml was applied"];
         for (hours, text) in [50, 3, 1].into_iter().zip(events).take(if self.is_old { 3 } else { 1 }) {
             let at_ms = NOW_MS - hours * HOUR_MS;
             extras.events.push(from(json!({ "version": 1, "number": 1, "at_ms": at_ms, "mailed": false, "text": "", "summary": self.text(text) })));
         }
+
         let month = |name| json!({ "name": name, "given_kwh": 281.4, "wanted_kwh": 279.0, "wasted_kwh": 2.4, "unpriced_kwh": 0, "cost": 64.72 });
         extras.energy = self.is_old.then(|| {
             Ok(from(json!({
@@ -418,6 +447,7 @@ impl StoredHome {
             ];
             return pages.map(|(name, page)| (name.to_owned(), page.into_string())).into();
         };
+
         let mut view = self.view.clone();
         view.viewer.role = role;
         let is_admin = view.viewer.has(Right::Manage);
@@ -425,6 +455,7 @@ impl StoredHome {
         paths.extend(view.status.radiators.iter().take(4).map(|line| format!("/rooms/{}", line.name)));
         paths.extend(["week", "year"].map(|span| format!("/rooms/salon?span={span}")));
         paths.extend(view.apps.keys().take(4).map(|name| format!("/apps/{name}")));
+
         let mut pages = Vec::new();
         for name in paths {
             let (path, query) = name.split_once('?').unwrap_or((&name, ""));
@@ -434,46 +465,60 @@ impl StoredHome {
                 pages.push((name, screens::page(&screen, &view, &extras, &site, &locale)));
             }
         }
+
         let comfort = view.rooms.get("salon").and_then(|plan| plan.comfort.as_ref());
-        if let Some(comfort) = comfort.filter(|_| view.viewer.has(Right::Heat)) {
+        if let Some(comfort) = comfort
+            && view.viewer.has(Right::Heat)
+        {
             let form = screens::schedule::page(&view, "salon", comfort, &locale);
             pages.push(("/rooms/salon/schedule".into(), form));
         }
+
         if is_admin {
-            let draft = YamlDraft { revision: u64::from(!self.yaml.is_empty()), text: self.yaml.clone() };
-            let output = self.text("salon: target 20 → 21");
-            let plan = DeedReport { command: "thermidor edit".into(), output, has_ended: true, error: None };
-            let made = PageInvitation {
-                secret: "a".repeat(43),
-                role: PageRole::Family,
-                expires_ms: Some(NOW_MS),
-                is_local: false,
-                site: site.clone(),
-            };
-            let invited = outcome::of_invitation(&self.link().person, &made, &locale);
-            pages.push(("/edit".into(), editor::page(&view, &draft, Some((&plan, false)), &locale)));
-            pages.push((
-                "/apps/wiki/remove".into(),
-                screens::store::removal(&view, "wiki", &plan, false, &locale),
-            ));
-            let app =
-                StoreApp { id: "notes".into(), title: self.text("Notes"), summary: self.text("Keeps notes") };
-            let asked = StoreQuestion {
-                label: self.text("Title"),
-                hint: self.text("Shown on top"),
-                ..StoreQuestion::default()
-            };
-            let chosen = StoreQuestion { choices: vec![(self.text("a"), self.text("A"))], ..asked.clone() };
-            let found = StoreListing { apps: vec![app.clone()], total: 2 };
-            let offer =
-                StoreOffer { app, has_site: true, questions: vec![asked, chosen], ..StoreOffer::default() };
-            pages.push(("/add".into(), screens::store::listing(&view, &self.text("no"), &found, &locale)));
-            pages.push((
-                "/add/notes".into(),
-                screens::store::form(&view, &offer, &AppOrder::default(), Some(&plan), &locale),
-            ));
-            pages.push(("/invite".into(), outcome::page(invited, "/system", &site, &locale)));
+            self.add_admin_pages(&mut pages, &view, &site, &locale);
         }
         pages.into_iter().map(|(name, page)| (name, page.into_string())).collect()
+    }
+
+    /// Adds the editor, the store and the invitation, which only an admin may see.
+    fn add_admin_pages(
+        &self,
+        pages: &mut Vec<(String, maud::Markup)>,
+        view: &HomeView,
+        site: &SiteFacts,
+        locale: &Locale,
+    ) {
+        let draft = YamlDraft { revision: u64::from(!self.yaml.is_empty()), text: self.yaml.clone() };
+        let output = self.text("salon: target 20 → 21");
+        let plan = DeedReport { command: "thermidor edit".into(), output, has_ended: true, error: None };
+        let invitation = PageInvitation {
+            secret: "a".repeat(43),
+            role: PageRole::Family,
+            expires_ms: Some(NOW_MS),
+            is_local: false,
+            site: site.clone(),
+        };
+        let invited = outcome::of_invitation(&self.link().person, &invitation, locale);
+        pages.push(("/edit".into(), editor::page(view, &draft, Some((&plan, false)), locale)));
+        pages.push(("/apps/wiki/remove".into(), screens::store::removal(view, "wiki", &plan, false, locale)));
+
+        let app =
+            StoreApp { id: "notes".into(), title: self.text("Notes"), summary: self.text("Keeps notes") };
+        let question = StoreQuestion {
+            label: self.text("Title"),
+            hint: self.text("Shown on top"),
+            ..StoreQuestion::default()
+        };
+        let chosen = StoreQuestion { choices: vec![(self.text("a"), self.text("A"))], ..question.clone() };
+        let listing = StoreListing { apps: vec![app.clone()], total: 2 };
+        let offer =
+            StoreOffer { app, has_site: true, questions: vec![question, chosen], ..StoreOffer::default() };
+        pages.push(("/add".into(), screens::store::listing(view, &self.text("no"), &listing, locale)));
+        pages.push((
+            "/add/notes".into(),
+            screens::store::form(view, &offer, &AppOrder::default(), Some(&plan), locale),
+        ));
+
+        pages.push(("/invite".into(), outcome::page(invited, "/system", site, locale)));
     }
 }

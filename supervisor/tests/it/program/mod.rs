@@ -13,7 +13,7 @@ pub fn thermidor(dir: &Path, arguments: &[&str]) -> Command {
     command
 }
 
-/// Ends with the test.
+/// A daemon that is killed when it is dropped.
 pub struct Daemon(pub Child);
 
 impl Drop for Daemon {
@@ -32,7 +32,7 @@ pub fn start(dir: &Path) -> Daemon {
     Daemon(thermidor(dir, &["run"]).stderr(Stdio::null()).spawn().unwrap())
 }
 
-/// What a command prints once it succeeds.
+/// Repeats a command until it succeeds, and returns what it prints.
 pub fn once_it_works(dir: &Path, arguments: &[&str]) -> String {
     for _ in 0..300 {
         let done = thermidor(dir, arguments).output().unwrap();

@@ -8,15 +8,17 @@ use std::{env, fs};
 pub fn difference(kept: &str, now: &str) -> String {
     let kept: Vec<&str> = kept.lines().collect();
     let now: Vec<&str> = now.lines().collect();
+
     let same = |pair: &(&&str, &&str)| pair.0 == pair.1;
     let begin = kept.iter().zip(&now).take_while(same).count();
     let end = kept[begin..].iter().rev().zip(now[begin..].iter().rev()).take_while(same).count();
+
     let removed = kept[begin..kept.len() - end].iter().map(|line| format!("-{line}\n"));
     let added = now[begin..now.len() - end].iter().map(|line| format!("+{line}\n"));
     format!("@@ line {} @@\n{}", begin + 1, removed.chain(added).collect::<String>())
 }
 
-/// What differs from the files; with `UPDATE_EXPECT` set, it writes them instead.
+/// Returns how the texts differ from their files. With `UPDATE_EXPECT` set, it writes the files instead.
 pub fn compare(texts: &BTreeMap<PathBuf, String>) -> String {
     let mut differences = String::new();
     for (file, now) in texts {
@@ -25,6 +27,7 @@ pub fn compare(texts: &BTreeMap<PathBuf, String>) -> String {
             fs::write(file, now).unwrap();
             continue;
         }
+
         let kept = fs::read_to_string(file).unwrap_or_default();
         if kept != *now {
             differences += &format!("{}\n{}\n", file.display(), difference(&kept, now));

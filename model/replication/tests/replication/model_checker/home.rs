@@ -4,32 +4,33 @@ use super::*;
 use thermidor_model::placement::StartReason;
 
 impl SmallHome {
-    pub(super) fn has_news(&self, id: NodeId) -> bool {
+    pub(super) fn has_stale_view(&self, id: NodeId) -> bool {
         let version = self.raft.volume().set_version;
         let node = &self.nodes[&id];
         matches!(node.machine, Machine::Active(_)) && !node.fenced && node.view != version
     }
 
-    /// Replicas to which a primary could connect, and has no session.
-    pub(super) fn missing(&self) -> Vec<(NodeId, NodeId)> {
+    /// The pairs of a primary and a replica to which it could connect, but has no session.
+    pub(super) fn missing_sessions(&self) -> Vec<(NodeId, NodeId)> {
         let volume = self.raft.volume();
-        let mut missing = Vec::new();
+        let mut missing_sessions = Vec::new();
         for (from, node) in &self.nodes {
             if !matches!(node.machine, Machine::Active(_)) || node.fenced {
                 continue;
             }
+
             for to in volume.replicas.keys().filter(|to| *to != from) {
                 let up = matches!(self.nodes[to].machine, Machine::Follower(_));
                 if up && !self.sessions.values().any(|s| s.ends == [*from, *to] && s.open[0]) {
-                    missing.push((*from, *to));
+                    missing_sessions.push((*from, *to));
                 }
             }
         }
-        missing
+        missing_sessions
     }
 
-    pub(super) fn can_ask(&self) -> bool {
-        let free = match self.script.get(self.asked) {
+    pub(super) fn can_request(&self) -> bool {
+        let free = match self.script.get(self.requests_made) {
             None => false,
             Some(DeviceOp::Flush) => true,
             Some(DeviceOp::Change(op)) => !blocks(op).any(|block| self.client.running(block)),
@@ -39,10 +40,10 @@ impl SmallHome {
 
     // ---- the client and Raft
 
-    pub(super) fn ask(&mut self) {
+    pub(super) fn make_next_request(&mut self) {
         let Some((id, _)) = self.client.at else { return };
-        let (request, op, tag) = Rc::make_mut(&mut self.client).asks(self.script[self.asked]);
-        self.asked += 1;
+        let (request, op, tag) = Rc::make_mut(&mut self.client).make_request(self.script[self.requests_made]);
+        self.requests_made += 1;
         if let DeviceOp::Change(change) = op {
             self.node(id).requests.insert(request, vec![tag; blocks(&change).len()]);
         }
@@ -88,16 +89,17 @@ impl SmallHome {
 
     pub fn activate(&mut self, to: NodeId) {
         let command = self.activation_of(to);
-        // Never before the lease has ended.
+        // The leader never activates before the lease has ended.
         self.now_ms = self.now_ms.max(self.lease_until_ms + 1);
         self.lease_until_ms = self.now_ms + 1_000_000;
+
         self.apply(command);
         Rc::make_mut(&mut self.client).detach();
         self.handle_primary(to, PrimaryEvent::Tick);
         self.renew(to);
     }
 
-    /// The leader's command, computed from the present set.
+    /// The command with which the leader would activate `to`, computed from the present set.
     pub fn activation_of(&self, to: NodeId) -> Command {
         let volume = self.raft.volume();
         let cause = match volume.active {
@@ -105,6 +107,7 @@ impl SmallHome {
             Some(id) if id == to => ActivationReason::Again,
             Some(_) => ActivationReason::Failover,
         };
+
         let sets = [(box_volume(), volume.set_version)].into();
         let epoch_was = self.epoch_of_service();
         Command::Activate { service: mail(), epoch_was, to, sets, cause, reason: StartReason::Requested }
@@ -127,7 +130,7 @@ impl SmallHome {
 
     // ---- machines
 
-    /// The machine that the applied state requires, once the present one is idle.
+    /// Starts the machine that the applied state requires, once the present machine is idle.
     pub(super) fn renew(&mut self, id: NodeId) {
         let volume = self.raft.volume().clone();
         let node = self.node(id);
@@ -140,29 +143,33 @@ impl SmallHome {
                 if volume.active != Some(id) || !fit {
                     return;
                 }
+
                 let effects = follower.retire();
-                let image = follower.is_idle().then(|| follower.clone().into_image());
-                self.secondary_effects(id, effects);
-                match image {
-                    Some(image) => image,
-                    None => return,
+                if !follower.is_idle() {
+                    return self.secondary_effects(id, effects);
                 }
+                let image = follower.clone().into_image();
+                self.secondary_effects(id, effects);
+                image
             }
         };
+
         let rules = self.rules;
         let now_ms = self.now_ms;
         let until_ms = self.lease_until_ms;
         let node = self.node(id);
-        (node.fenced, node.attached) = (false, false);
+        node.fenced = false;
+        node.attached = false;
         node.payloads.clear();
         node.requests.clear();
+
         let name = box_volume();
         match Primary::with_rules(id, &name, &volume, image.clone(), until_ms, LIMITS, rules, now_ms) {
             Ok((active, effects)) => {
                 node.machine = Machine::Active(active);
                 node.view = volume.set_version;
                 self.primary_effects(id, effects);
-                for (from, to) in self.missing().into_iter().filter(|(from, _)| *from == id) {
+                for (from, to) in self.missing_sessions().into_iter().filter(|(from, _)| *from == id) {
                     self.connect(from, to);
                 }
             }

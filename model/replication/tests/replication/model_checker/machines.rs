@@ -15,7 +15,7 @@ impl SmallHome {
         }
     }
 
-    /// The device is attached: everything is read back.
+    /// Attaches the device if this radiator has begun to serve. The client then reads everything back.
     pub(super) fn attach(&mut self, id: NodeId) {
         let epoch = self.epoch_of(id);
         let now_ms = self.now_ms;
@@ -24,6 +24,7 @@ impl SmallHome {
         if !serves || node.attached || node.fenced || node.disk.header.promised != epoch {
             return;
         }
+
         let disk = node.disk.clone();
         self.node(id).attached = true;
         if let Err(broken) = Rc::make_mut(&mut self.client).attach(id, epoch, |block| disk.read(block)) {
@@ -76,6 +77,7 @@ impl SmallHome {
                 }
             }
         }
+
         for event in compared {
             self.handle_primary(id, event);
         }
@@ -89,13 +91,14 @@ impl SmallHome {
                 SecondaryEffect::Send { session, frame } => self.queue(session, 1, Some((frame, vec![]))),
                 SecondaryEffect::Hash { session, extents } => {
                     let disk = &self.nodes[&id].disk;
-                    let hashes = extents.into_iter().map(|x| (x, disk.piece_hashes(x))).collect();
+                    let hashes = extents.into_iter().map(|x| (x, disk.chunk_hashes(x))).collect();
                     hashed.push(SecondaryEvent::Hashed { session, hashes });
                 }
                 SecondaryEffect::Close { session, .. } => self.hang_up(session, 1),
                 SecondaryEffect::Failed { error } => self.violate(format!("{id}'s disk failed: {error}")),
             }
         }
+
         for event in hashed {
             self.handle_secondary(id, event);
         }
@@ -127,6 +130,7 @@ impl SmallHome {
                 return self.violate("nobody asked for a search for bit rot".into());
             }
         };
+
         node.tokens += 1;
         node.disk.begin(node.tokens, job);
     }
@@ -142,40 +146,45 @@ impl SmallHome {
             Some(Job::Save { .. }) => LocalEvent::HeaderSaved,
             Some(_) | None => return,
         };
+
         match self.nodes[&id].machine {
             Machine::Active(_) => self.handle_primary(id, PrimaryEvent::Local(event)),
             Machine::Follower(_) => self.handle_secondary(id, SecondaryEvent::Local(event)),
         }
     }
 
-    /// Number of possible outcomes of a power failure; the last factor is whether frames that were sent still arrive.
+    /// Counts the possible outcomes of a power failure. The last factor is whether sent frames still arrive.
     pub(super) fn outcomes(&self, id: NodeId) -> u64 {
-        let mut outcomes = Outcomes { left: 0, all: 1 };
+        let mut outcomes = Outcomes { remaining: 0, all: 1 };
         self.nodes[&id].disk.clone().crash(true, &mut outcomes);
-        let travels =
+        let has_frames_in_flight =
             self.sessions.values().any(|s| (0..2).any(|way| s.ends[way] == id && !s.pipes[way].is_empty()));
-        outcomes.all * if travels { 2 } else { 1 }
+        outcomes.all * if has_frames_in_flight { 2 } else { 1 }
     }
 
-    /// The radiator is back at once: any later event is the same as a later return.
+    /// Cuts the power. The radiator is back at once, since any later event is the same as a later return.
     pub(super) fn crash(&mut self, id: NodeId, outcome: u64) {
-        let mut outcomes = Outcomes { left: outcome, all: 1 };
+        let mut outcomes = Outcomes { remaining: outcome, all: 1 };
         let rules = self.rules;
         let node = self.node(id);
         node.disk.crash(true, &mut outcomes);
-        let lost = outcomes.left % 2 == 1;
+        let loses_sent_frames = outcomes.remaining % 2 == 1;
+
         node.machine = Machine::Follower(Secondary::with_rules(opened(&node.disk), LIMITS, rules));
-        (node.fenced, node.attached) = (false, false);
+        node.fenced = false;
+        node.attached = false;
         node.payloads.clear();
         node.requests.clear();
         self.check_members();
+
         if self.client.at.is_some_and(|(at, _)| at == id) {
             Rc::make_mut(&mut self.client).detach();
         }
         for flight in self.flights.iter_mut().filter(|f| f.node == id) {
             flight.silent = true;
         }
-        if lost {
+
+        if loses_sent_frames {
             let numbers: Vec<u64> = self.sessions.keys().copied().collect();
             for number in numbers {
                 let session = self.session(number);
@@ -184,6 +193,7 @@ impl SmallHome {
                 }
             }
         }
+
         self.hang_up_all(id);
         self.renew(id);
     }

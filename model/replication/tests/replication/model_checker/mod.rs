@@ -24,6 +24,7 @@ use thermidor_replication::{
 
 /// After two waits a replica counts as unreachable.
 const WAIT_MS: u64 = 50;
+
 const LIMITS: Limits = Limits {
     replica_timeout_ms: 2 * WAIT_MS,
     flush_timeout_ms: 100_000,
@@ -100,7 +101,7 @@ struct Node {
     attached: bool,
     handles: u64,
     tokens: u64,
-    /// Payloads: on a secondary by handle; on the primary by request, then by number.
+    /// The payloads, by handle on a secondary. A primary keeps them in `requests` first, and here once numbered.
     payloads: BTreeMap<u64, Vec<u64>>,
     requests: BTreeMap<u64, Vec<u64>>,
     /// The set version that its primary knows.
@@ -109,7 +110,7 @@ struct Node {
 
 type Packet = Option<(Frame, Vec<u64>)>;
 
-/// The primary's end is 0, the replica's 1; pipe 0 leads to the replica.
+/// A connection. The primary's end is 0 and the replica's is 1; pipe 0 leads to the replica.
 #[derive(Debug, Clone, Hash)]
 struct Session {
     number: u64,
@@ -132,12 +133,12 @@ struct Flight {
 pub struct SmallHome {
     nodes: BTreeMap<NodeId, Rc<Node>>,
     sessions: BTreeMap<u64, Rc<Session>>,
-    made: u64,
+    sessions_made: u64,
     raft: Rc<Raft>,
     flights: Vec<Flight>,
     client: Rc<Client>,
     script: Rc<Vec<DeviceOp>>,
-    asked: usize,
+    requests_made: usize,
     now_ms: u64,
     lease_until_ms: u64,
     budget: Budget,
@@ -147,7 +148,7 @@ pub struct SmallHome {
 
 impl Hash for SmallHome {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        (&self.nodes, &self.sessions, self.made, &self.client, self.asked).hash(state);
+        (&self.nodes, &self.sessions, self.sessions_made, &self.client, self.requests_made).hash(state);
         (self.now_ms, self.lease_until_ms, self.budget, self.raft.volume()).hash(state);
         for flight in &self.flights {
             (flight.node, flight.epoch, flight.silent).hash(state);
@@ -160,21 +161,21 @@ impl Hash for SmallHome {
     }
 }
 
-/// The image, for a new process. Disks keep their content here, so no image counts as possibly old.
+/// Opens the image for a new process. Disks keep their content here, so no image counts as possibly old.
 fn opened(disk: &Disk) -> Image {
     Image { opened_ms: None, ..disk.image(0) }
 }
 
-/// One outcome of a crash: the digits of a number decide.
+/// Selects one outcome of a crash: each digit of a number decides one choice.
 struct Outcomes {
-    left: u64,
+    remaining: u64,
     all: u64,
 }
 
 impl Outcomes {
     fn digit(&mut self, of: u64) -> u64 {
-        let digit = self.left % of;
-        self.left /= of;
+        let digit = self.remaining % of;
+        self.remaining /= of;
         self.all *= of;
         digit
     }
@@ -198,30 +199,34 @@ impl SmallHome {
         let mut small = Self {
             nodes: BTreeMap::new(),
             sessions: BTreeMap::new(),
-            made: 0,
+            sessions_made: 0,
             raft: Rc::new(raft),
             flights: Vec::new(),
             client: Rc::new(Client::new((size_bytes / BLOCK) as usize)),
             script: Rc::new(script.to_vec()),
-            asked: script.len(),
+            requests_made: script.len(),
             now_ms: 0,
             lease_until_ms: 0,
             budget: Budget { connects: 100, ..Budget::default() },
             rules,
             broken: None,
         };
+
         for id in 1..=replicas {
             small.add_node(id);
         }
         small.activate(1);
         small.heal().expect("the beginning");
+
+        // The other replicas are added only now, so that they start blank.
         for id in in_sync + 1..=replicas {
             Rc::make_mut(&mut small.raft).add_replica(id);
             small.nodes.remove(&id);
             small.add_node(id);
         }
         small.view(1);
-        small.asked = 0;
+
+        small.requests_made = 0;
         small.budget = budget;
         small.lease_until_ms = small.now_ms + 1_000_000;
         small
@@ -294,7 +299,7 @@ impl SmallHome {
 
     /// Does everything that needs no request, no fault and no time.
     pub fn settle(&mut self) {
-        let goes_on = |action: &Action| {
+        let is_automatic = |action: &Action| {
             matches!(
                 action,
                 Action::Deliver { .. }
@@ -303,7 +308,7 @@ impl SmallHome {
                     | Action::ProposalResult { .. }
             )
         };
-        while let Some(action) = self.actions().into_iter().find(goes_on) {
+        while let Some(action) = self.actions().into_iter().find(is_automatic) {
             self.act(action);
         }
         assert_eq!(self.broken, None);
@@ -316,6 +321,7 @@ impl SmallHome {
         if let Some(session) = session {
             self.act(Action::Cut { session });
         }
+
         for _ in 0..3 {
             self.settle();
             self.act(Action::Wait);
@@ -323,13 +329,13 @@ impl SmallHome {
         self.settle();
     }
 
-    /// A power failure after which exactly these blocks have their last write.
+    /// Simulates a power failure after which exactly the blocks in `kept` have their last write.
     pub fn crash_keeping(&mut self, id: NodeId, kept: &[usize]) {
         let count = (self.raft.volume().size_bytes / BLOCK) as usize;
         let last: Vec<u64> = (0..count).map(|block| self.disk(id).read(block)).collect();
         let outcome = (0..self.outcomes(id)).find(|outcome| {
             let mut disk = self.disk(id).clone();
-            disk.crash(true, &mut Outcomes { left: *outcome, all: 1 });
+            disk.crash(true, &mut Outcomes { remaining: *outcome, all: 1 });
             (0..count).all(|block| {
                 let first = self.disk(id).could_be(block).last() == Some(last[block]);
                 first || (disk.read(block) == last[block]) == kept.contains(&block)
@@ -338,7 +344,7 @@ impl SmallHome {
         self.crash(id, outcome.expect("an outcome"));
     }
 
-    /// Gives the radiator another disk: blank, with that identity.
+    /// Gives the radiator a blank disk with the identity `replica`.
     pub fn exchange_disk(&mut self, id: NodeId, replica: ReplicaId) {
         let size_bytes = self.raft.volume().size_bytes;
         let rules = self.rules;
@@ -348,7 +354,7 @@ impl SmallHome {
         self.hang_up_all(id);
     }
 
-    /// The leader creates a replica there, on a blank disk.
+    /// Creates a replica on a blank disk, as the leader would.
     pub fn make_replica(&mut self, id: NodeId) {
         Rc::make_mut(&mut self.raft).add_replica(id);
         let replica = self.raft.volume().replicas[&id];
@@ -359,12 +365,12 @@ impl SmallHome {
         Rc::make_mut(&mut self.raft).remove_replica(id);
     }
 
-    /// The disk of the primary fails.
+    /// Makes the primary's disk fail.
     pub fn fail_disk(&mut self, id: NodeId) {
         self.handle_primary(id, PrimaryEvent::Local(LocalEvent::Failed { error: "EIO".into() }));
     }
 
-    /// A person accepts this disk's content as all there is.
+    /// Accepts this disk's content as all there is, as a person would.
     pub fn accept_loss(&mut self, id: NodeId) {
         let count = (self.raft.volume().size_bytes / BLOCK) as usize;
         let held = (0..count).map(|block| self.disk(id).read(block)).collect();
@@ -382,7 +388,7 @@ impl SmallHome {
         self.sessions.values().all(|s| s.pipes.iter().all(VecDeque::is_empty))
             && self.nodes.values().all(|n| n.disk.jobs().next().is_none())
             && self.flights.iter().all(|f| f.silent)
-            && !self.nodes.keys().any(|id| self.has_news(*id))
+            && !self.nodes.keys().any(|id| self.has_stale_view(*id))
     }
 
     /// All possible next events.
@@ -395,18 +401,22 @@ impl SmallHome {
                 actions.push(Action::Cut { session: *number });
             }
         }
+
         for (id, node) in &self.nodes {
             actions.extend(node.disk.jobs().map(|token| Action::Disk { node: *id, token }));
-            if self.has_news(*id) {
+            if self.has_stale_view(*id) {
                 actions.push(Action::View { node: *id });
             }
             if self.budget.crashes > 0 {
                 actions.extend((0..self.outcomes(*id)).map(|outcome| Action::Crash { node: *id, outcome }));
             }
         }
+
         if self.budget.connects > 0 {
-            actions.extend(self.missing().into_iter().map(|(from, to)| Action::Connect { from, to }));
+            actions
+                .extend(self.missing_sessions().into_iter().map(|(from, to)| Action::Connect { from, to }));
         }
+
         for (at, flight) in self.flights.iter().enumerate() {
             if flight.silent {
                 actions.push(Action::ApplyLate { flight: at });
@@ -417,12 +427,14 @@ impl SmallHome {
                 }
             }
         }
-        if self.can_ask() {
+
+        if self.can_request() {
             actions.push(Action::Ask);
         }
         if self.budget.waits > 0 {
             actions.push(Action::Wait);
         }
+
         let volume = self.raft.volume();
         if self.budget.epochs > 0 {
             actions.extend(volume.in_sync.iter().map(|node| Action::Activate { node: *node }));
@@ -438,7 +450,7 @@ impl SmallHome {
         match action {
             Action::Deliver { session, way } => self.deliver(session, way),
             Action::Disk { node, token } => self.disk_done(node, token),
-            Action::Ask => self.ask(),
+            Action::Ask => self.make_next_request(),
             Action::Connect { from, to } => {
                 self.budget.connects -= 1;
                 self.connect(from, to);

@@ -4,8 +4,8 @@ use super::*;
 
 impl SmallHome {
     pub(super) fn connect(&mut self, from: NodeId, to: NodeId) {
-        self.made += 1;
-        let number = self.made;
+        self.sessions_made += 1;
+        let number = self.sessions_made;
         let session = Session {
             number,
             ends: [from, to],
@@ -39,8 +39,8 @@ impl SmallHome {
         }
     }
 
-    /// One end closes; what it sent before still arrives. A replica that has closed still receives what the primary had
-    /// sent: more than a real shell delivers, so that only the rule on old epochs refuses them.
+    /// Closes one end; what it sent before still arrives. A replica that has closed still receives what the primary
+    /// had sent. That is more than a real shell delivers, so that only the rule on old epochs refuses those frames.
     pub(super) fn hang_up(&mut self, session: u64, end: usize) {
         if self.sessions.get(&session).is_some_and(|s| s.open[end]) {
             self.queue(session, end, None);
@@ -54,8 +54,9 @@ impl SmallHome {
 
     pub(super) fn hang_up_all(&mut self, id: NodeId) {
         let sessions = self.sessions.iter();
-        let mine = sessions.flat_map(|(n, s)| (0..2).filter(|end| s.ends[*end] == id).map(|end| (*n, end)));
-        for (session, end) in mine.collect::<Vec<_>>() {
+        let own_ends =
+            sessions.flat_map(|(n, s)| (0..2).filter(|end| s.ends[*end] == id).map(|end| (*n, end)));
+        for (session, end) in own_ends.collect::<Vec<_>>() {
             self.hang_up(session, end);
         }
     }
@@ -65,6 +66,8 @@ impl SmallHome {
         let Some(packet) = session.pipes[way].pop_front() else { return };
         let [from, to] = if way == 0 { session.ends } else { [session.ends[1], session.ends[0]] };
         let open = session.open[1 - way];
+
+        // An empty packet ends the session.
         if packet.is_none() {
             session.pipes[way].clear();
             session.pipes[1 - way].clear();
@@ -73,6 +76,7 @@ impl SmallHome {
                 self.sessions.remove(&number);
             }
         }
+
         match packet {
             None if !open => {}
             Some(_) if !open && way == 1 => {}
@@ -103,10 +107,11 @@ impl SmallHome {
         }
     }
 
-    /// No member could lose flushed data if it lost power now.
+    /// Checks that a member could lose no flushed data in these blocks if it lost power now.
     pub(super) fn check_member(&mut self, id: NodeId, mut within: std::ops::Range<usize>) {
         let disk = &self.nodes[&id].disk;
         let bad = |block: &usize| disk.could_be(*block).any(|tag| !self.client.allows(*block, tag));
+
         let volume = self.raft.volume();
         if volume.in_sync.contains(&id)
             && volume.replicas.get(&id) == Some(&disk.header.replica)
@@ -125,15 +130,16 @@ impl SmallHome {
         let Some(active) = volume.active.filter(|a| self.client.at == Some((*a, volume.epoch))) else {
             return false;
         };
+
         let truth = &self.nodes[&active].disk;
         let equal = |id: &NodeId| (0..2).all(|x| self.nodes[id].disk.extent(x) == truth.extent(x));
         volume.in_sync.len() == volume.replicas.len()
             && volume.replicas.keys().all(equal)
             && self.client.idle()
-            && self.asked == self.script.len()
+            && self.requests_made == self.script.len()
     }
 
-    /// No more faults happen: all replicas become equal, and all requests are answered.
+    /// Runs without further faults until all replicas are equal and all requests are answered.
     pub fn heal(&mut self) -> Result<(), String> {
         self.budget = Budget { connects: 100, ..Budget::default() };
         let mut waits = 0;
@@ -141,6 +147,7 @@ impl SmallHome {
             if let Some(broken) = &self.broken {
                 return Err(broken.clone());
             }
+
             let volume = self.raft.volume();
             let serving =
                 volume.active.is_some_and(|id| self.epoch_of(id) == volume.epoch && !self.nodes[&id].fenced);
@@ -162,8 +169,12 @@ impl SmallHome {
                 break;
             }
         }
+
         let volume = self.raft.volume();
         let at = self.client.at;
-        Err(format!("invariant 9: in sync {:?}, attached {at:?}, asked {}", volume.in_sync, self.asked))
+        Err(format!(
+            "invariant 9: in sync {:?}, attached {at:?}, asked {}",
+            volume.in_sync, self.requests_made
+        ))
     }
 }

@@ -26,7 +26,7 @@ struct Explored {
     broken: Option<(String, Vec<Action>)>,
 }
 
-/// Folded multiplication: fast, and good enough for some millions of states.
+/// Hashes by folded multiplication, which is fast and good enough for some millions of states.
 #[derive(Debug, Clone, Copy, Default)]
 struct Folding(u64);
 
@@ -68,39 +68,47 @@ fn hash_of(small: &SmallHome) -> u64 {
     hasher.finish()
 }
 
-fn way_to(path: Option<Rc<Path>>) -> Vec<Action> {
-    let mut way = Vec::new();
+fn actions_to(path: Option<Rc<Path>>) -> Vec<Action> {
+    let mut actions = Vec::new();
     let mut next = path;
     while let Some(path) = next {
-        way.push(path.action);
+        actions.push(path.action);
         next = path.before.clone();
     }
-    way.reverse();
-    way
+    actions.reverse();
+    actions
 }
 
-/// States that were visited, with the path to each.
-type Met = (SmallHome, Option<Rc<Path>>);
+/// A state that was visited, with the path to it.
+type Visited = (SmallHome, Option<Rc<Path>>);
 /// States from which nothing was tried yet.
-type Frontier = VecDeque<Met>;
+type Frontier = VecDeque<Visited>;
 
 /// Number of states that `make test` visits; with `SEARCH=all`, as in `make soak`, all are visited.
-const STATES: usize = 600_000;
+const STATES_MAX: usize = 600_000;
 
 /// Visits all states, or a limited number, or stops at the first broken invariant.
-fn explore(begin: SmallHome, most: usize, next_of: impl Fn(&mut Frontier) -> Option<Met>) -> Explored {
+fn explore(
+    begin: SmallHome,
+    states_max: usize,
+    next_of: impl Fn(&mut Frontier) -> Option<Visited>,
+) -> Explored {
     let mut explored = Explored::default();
-    let mut met: HashSet<u64, BuildHasherDefault<Folding>> = HashSet::default();
-    met.insert(hash_of(&begin));
+    let mut visited: HashSet<u64, BuildHasherDefault<Folding>> = HashSet::default();
+    visited.insert(hash_of(&begin));
     let mut frontier = Frontier::from([(begin, None)]);
-    while let Some((small, path)) = next_of(&mut frontier).filter(|_| met.len() < most) {
+
+    while let Some((small, path)) = next_of(&mut frontier)
+        && visited.len() < states_max
+    {
         if small.is_quiet() {
             explored.healed += 1;
             if let Err(broken) = small.clone().heal() {
-                explored.broken = Some((broken, way_to(path)));
+                explored.broken = Some((broken, actions_to(path)));
                 break;
             }
         }
+
         let mut broken = None;
         for action in small.actions() {
             let mut next = small.clone();
@@ -108,10 +116,10 @@ fn explore(begin: SmallHome, most: usize, next_of: impl Fn(&mut Frontier) -> Opt
             explored.steps += 1;
             let path = Some(Rc::new(Path { action, before: path.clone() }));
             if let Some(text) = next.broken() {
-                broken = Some((text.clone(), way_to(path)));
+                broken = Some((text.clone(), actions_to(path)));
                 break;
             }
-            if met.insert(hash_of(&next)) {
+            if visited.insert(hash_of(&next)) {
                 frontier.push_back((next, path));
             }
         }
@@ -120,7 +128,8 @@ fn explore(begin: SmallHome, most: usize, next_of: impl Fn(&mut Frontier) -> Opt
             break;
         }
     }
-    explored.states = met.len();
+
+    explored.states = visited.len();
     explored
 }
 
@@ -133,26 +142,28 @@ fn whole(extent: u64) -> DeviceOp {
 }
 
 /// Checks that no invariant breaks, and prints the number of states.
-fn holds(name: &str, small: SmallHome) {
+fn assert_holds(name: &str, small: SmallHome) {
     // Depth first needs the least memory.
-    let most = if std::env::var("SEARCH").is_ok_and(|all| all == "all") { usize::MAX } else { STATES };
-    let explored = explore(small, most, Frontier::pop_back);
+    let states_max =
+        if std::env::var("SEARCH").is_ok_and(|all| all == "all") { usize::MAX } else { STATES_MAX };
+    let explored = explore(small, states_max, Frontier::pop_back);
+
     println!(
         "{name}: {} states, {} steps, {} quiet states healed",
         explored.states, explored.steps, explored.healed
     );
-    if let Some((broken, way)) = explored.broken {
-        panic!("{name}: {broken}\nafter {} steps: {way:#?}", way.len());
+    if let Some((broken, actions)) = explored.broken {
+        panic!("{name}: {broken}\nafter {} steps: {actions:#?}", actions.len());
     }
 }
 
-/// With a rule switched off, the search must find a way to lose something.
-fn found(name: &str, small: SmallHome) {
-    // Breadth first: without the rule the number of states may be infinite.
+/// Checks that the search finds a broken invariant, as it must when a rule is switched off.
+fn assert_breaks(name: &str, small: SmallHome) {
+    // The search is breadth first, because without the rule the number of states may be infinite.
     let explored = explore(small, usize::MAX, Frontier::pop_front);
     match explored.broken {
-        Some((broken, way)) => {
-            println!("{name}: found in {} states, {} steps long: {broken}", explored.states, way.len());
+        Some((broken, actions)) => {
+            println!("{name}: found in {} states, {} steps long: {broken}", explored.states, actions.len());
         }
         None => panic!("{name}: {} states, and nothing broke", explored.states),
     }
@@ -163,6 +174,7 @@ fn found(name: &str, small: SmallHome) {
 fn pair(script: &[DeviceOp], budget: Budget, rules: Rules) -> SmallHome {
     SmallHome::new(2, 2, script, budget, rules)
 }
+
 const CRASH_AND_EPOCH: Budget =
     Budget { crashes: 1, cuts: 0, epochs: 1, waits: 0, losses: 0, removals: 0, connects: 1 };
 const CUT_AND_DROP: Budget =
@@ -173,13 +185,16 @@ const CRASH: Budget =
 #[test]
 fn two_replicas_a_crash_and_a_new_epoch() {
     let script = [write(0), DeviceOp::Flush];
-    holds("two replicas, write, flush, a crash, an epoch", pair(&script, CRASH_AND_EPOCH, Rules::default()));
+    assert_holds(
+        "two replicas, write, flush, a crash, an epoch",
+        pair(&script, CRASH_AND_EPOCH, Rules::default()),
+    );
 }
 
 #[test]
 fn two_replicas_a_cut_and_a_lost_answer() {
     let script = [write(0), DeviceOp::Flush];
-    holds(
+    assert_holds(
         "two replicas, write, flush, a cut, a drop, a lost answer",
         pair(&script, CUT_AND_DROP, Rules::default()),
     );
@@ -188,14 +203,14 @@ fn two_replicas_a_cut_and_a_lost_answer() {
 #[test]
 fn two_replicas_a_crash_and_a_cut() {
     let script = [whole(0), write(1), DeviceOp::Flush];
-    holds("two replicas, two writes, flush, a crash, a cut", pair(&script, CRASH, Rules::default()));
+    assert_holds("two replicas, two writes, flush, a crash, a cut", pair(&script, CRASH, Rules::default()));
 }
 
 #[test]
 fn a_replica_that_joins_while_the_answer_is_lost() {
     let script = [write(0), DeviceOp::Flush];
     let budget = Budget { cuts: 1, losses: 1, connects: 2, ..Budget::default() };
-    holds(
+    assert_holds(
         "a replica joins, write, flush, a cut, a lost answer",
         SmallHome::new(2, 1, &script, budget, Rules::default()),
     );
@@ -205,7 +220,10 @@ fn a_replica_that_joins_while_the_answer_is_lost() {
 fn three_replicas_one_of_which_is_removed() {
     let script = [write(0), DeviceOp::Flush];
     let budget = Budget { removals: 1, ..Budget::default() };
-    holds("three replicas, write, flush, a removal", SmallHome::new(3, 3, &script, budget, Rules::default()));
+    assert_holds(
+        "three replicas, write, flush, a removal",
+        SmallHome::new(3, 3, &script, budget, Rules::default()),
+    );
 }
 
 // ---- with each rule switched off
@@ -213,49 +231,52 @@ fn three_replicas_one_of_which_is_removed() {
 #[test]
 fn the_search_finds_a_flush_answered_before_raft_dropped_the_member() {
     let rules = Rules { drop_through_raft: false, ..Rules::default() };
-    found("drop_through_raft", pair(&[write(0), DeviceOp::Flush], CUT_AND_DROP, rules));
+    assert_breaks("drop_through_raft", pair(&[write(0), DeviceOp::Flush], CUT_AND_DROP, rules));
 }
 
 #[test]
 fn the_search_finds_an_old_epoch_accepted() {
     let rules = Rules { refuse_old_epoch: false, ..Rules::default() };
-    found("refuse_old_epoch", pair(&[write(0), DeviceOp::Flush], CRASH_AND_EPOCH, rules));
+    assert_breaks("refuse_old_epoch", pair(&[write(0), DeviceOp::Flush], CRASH_AND_EPOCH, rules));
 }
 
 #[test]
 fn the_search_finds_a_lost_page_cache_forgotten() {
     let rules = Rules { resume_from_durable: false, ..Rules::default() };
-    found("resume_from_durable", pair(&[whole(0), DeviceOp::Flush], CRASH, rules));
+    assert_breaks("resume_from_durable", pair(&[whole(0), DeviceOp::Flush], CRASH, rules));
 }
 
 #[test]
 fn the_search_finds_the_tail_copy_skipped() {
     let rules = Rules { copy_tail: false, ..Rules::default() };
-    found("copy_tail", pair(&[write(0), DeviceOp::Flush], CRASH_AND_EPOCH, rules));
+    assert_breaks("copy_tail", pair(&[write(0), DeviceOp::Flush], CRASH_AND_EPOCH, rules));
 }
 
 #[test]
 fn the_search_finds_an_extent_written_unmarked() {
     let rules = Rules { mark_first: false, ..Rules::default() };
-    found("mark_first", pair(&[write(0), DeviceOp::Flush], CRASH_AND_EPOCH, rules));
+    assert_breaks("mark_first", pair(&[write(0), DeviceOp::Flush], CRASH_AND_EPOCH, rules));
 }
 
 #[test]
 fn the_search_finds_an_answer_acted_on_before_it_was_applied() {
     let rules = Rules { act_on_applied: false, ..Rules::default() };
     let budget = Budget { waits: 2, removals: 1, ..Budget::default() };
-    found("act_on_applied", SmallHome::new(3, 3, &[write(0), DeviceOp::Flush], budget, rules));
+    assert_breaks("act_on_applied", SmallHome::new(3, 3, &[write(0), DeviceOp::Flush], budget, rules));
 }
 
 #[test]
 fn the_search_finds_a_flush_answered_by_some() {
     let rules = Rules { wait_for_all: false, ..Rules::default() };
-    found("wait_for_all", SmallHome::new(3, 3, &[write(0), DeviceOp::Flush], Budget::default(), rules));
+    assert_breaks(
+        "wait_for_all",
+        SmallHome::new(3, 3, &[write(0), DeviceOp::Flush], Budget::default(), rules),
+    );
 }
 
 #[test]
 fn the_search_finds_an_unknown_addition_not_counted() {
     let rules = Rules { unknown_counts_as_in: false, ..Rules::default() };
     let budget = Budget { cuts: 1, losses: 1, connects: 2, ..Budget::default() };
-    found("unknown_counts_as_in", SmallHome::new(2, 1, &[write(0), DeviceOp::Flush], budget, rules));
+    assert_breaks("unknown_counts_as_in", SmallHome::new(2, 1, &[write(0), DeviceOp::Flush], budget, rules));
 }

@@ -28,9 +28,9 @@ const PACE: Pace = Pace {
 #[derive(Debug, Default)]
 pub struct Rot {
     on: bool,
-    /// Original value of each rotten tag.
+    /// The original value of each rotten tag.
     was: BTreeMap<u64, u64>,
-    /// Where anything has ever rotted.
+    /// The extents in which anything has ever rotted.
     extents: BTreeSet<u64>,
     /// Tags that a resync has copied to another replica.
     copied: BTreeSet<u64>,
@@ -41,7 +41,7 @@ pub struct Rot {
 pub struct RotOutcome {
     pub rotted: u64,
     pub fixed: u64,
-    pub told: u64,
+    pub undecided: u64,
     pub copied: u64,
 }
 
@@ -50,7 +50,7 @@ impl Rot {
         Self { on, ..Self::default() }
     }
 
-    /// Whether the search may find an error there.
+    /// Records that the search may find an error in this block.
     pub fn suspect(&mut self, block: usize) {
         self.extents.insert(block as u64 * BLOCK / EXTENT_BYTES);
     }
@@ -64,7 +64,7 @@ impl Rot {
         self.was.get(&tag).copied().unwrap_or(tag)
     }
 
-    /// A resync copies what the primary has, rotten or not.
+    /// Records the rotten tags of a copy: a resync copies what the primary has, rotten or not.
     pub fn copied(&mut self, payload: &[u64]) {
         self.copied.extend(payload.iter().filter(|tag| **tag & ROTTEN != 0));
     }
@@ -85,21 +85,23 @@ impl World {
         if !self.rot.on || !self.dice.permille(500) {
             return;
         }
+
         let volume = self.raft.volume().clone();
         let block = self.dice.range(0, self.size_bytes / BLOCK);
         let extent = block * BLOCK / EXTENT_BYTES;
         if volume.in_sync.len() < 2 || !volume.in_sync.contains(&id) || self.is_damaged(extent) {
             return;
         }
+
         let tag = ROTTEN | self.count();
         let Some(disk) = &mut self.node(id).disk else { return };
         let Some(was) = disk.rot(block as usize, tag) else { return };
-        self.note(|| format!("block {block} of {id} rots, it was {was}"));
+        self.log(|| format!("block {block} of {id} rots, it was {was}"));
         self.rot.was.insert(tag, was);
         self.rot.extents.insert(extent);
     }
 
-    /// Whether any replica has lost something there: with two faults in one extent nobody could know the right data.
+    /// Whether any replica has lost a part of the extent. With two faults in it, nobody could know the right data.
     pub fn is_damaged(&self, extent: u64) -> bool {
         let rotten = |tag: &u64| *tag & ROTTEN != 0;
         let disks = self.nodes.values().filter_map(|node| node.disk.as_ref());
@@ -107,22 +109,23 @@ impl World {
             || self.nodes.keys().any(|id| self.is_unreadable(*id, [extent]))
     }
 
-    /// The search found that replicas differ.
+    /// Checks that something has rotted in an extent in which the search found a difference.
     pub fn differs(&mut self, id: NodeId, extent: u64, found: &BTreeMap<NodeId, ExtentScan>) {
-        self.note(|| format!("{id} finds extent {extent} different: {found:?}"));
+        self.log(|| format!("{id} finds extent {extent} different: {found:?}"));
         if !self.rot.extents.contains(&extent) {
             self.violate(format!("{id} finds extent {extent} different, where nothing rotted: {found:?}"));
         }
     }
 
-    /// The bytes of an extent have reached the primary.
+    /// Hands the fetched bytes of an extent to the primary.
     pub fn fetched(&mut self, id: NodeId, from: NodeId, extent: u64, payload: Vec<u64>) {
         let request = REQUESTS + self.count();
         let mut hash = [0; 32];
         for (at, tag) in payload.iter().enumerate() {
             hash[at * 8..at * 8 + 8].copy_from_slice(&tag.to_le_bytes());
         }
-        self.note(|| format!("{id} has extent {extent} of {from}: {payload:?}"));
+
+        self.log(|| format!("{id} has extent {extent} of {from}: {payload:?}"));
         self.node(id).requests.insert(request, payload);
         self.handle_primary(
             id,
@@ -130,7 +133,7 @@ impl World {
         );
     }
 
-    /// A requested extent could not be read here.
+    /// Reports to the primary that its own disk could not read a requested extent.
     pub fn not_fetched(&mut self, id: NodeId, extent: u64) {
         let request = REQUESTS + self.count();
         self.handle_primary(
@@ -139,8 +142,8 @@ impl World {
         );
     }
 
-    /// A request has its number: if it is the search's, its bytes are assumed to be right.
-    pub fn numbered(&mut self, id: NodeId, request: u64, payload: &[u64]) {
+    /// Checks that a repair, whose bytes the primary takes to be right, contains nothing rotten.
+    pub fn check_repair(&mut self, id: NodeId, request: u64, payload: &[u64]) {
         let wrong = |tag: &&u64| **tag & ROTTEN != 0;
         if request >= REQUESTS
             && let Some(tag) = payload.iter().find(wrong)
@@ -157,7 +160,7 @@ impl World {
         }
     }
 
-    /// Checks what happened to everything that rotted.
+    /// Counts what happened to everything that rotted.
     pub fn rot_outcome(&self) -> RotOutcome {
         let active = self.raft.volume().active.and_then(|id| match &self.nodes[&id].machine {
             Machine::Active(active) => Some(active),
@@ -167,7 +170,7 @@ impl World {
             rotted: self.rot.was.len() as u64,
             copied: self.rot.copied.len() as u64,
             fixed: active.map_or(0, |a| a.scrub_record().repaired_ever),
-            told: active.map_or(0, |a| a.scrub_record().open.len() as u64),
+            undecided: active.map_or(0, |a| a.scrub_record().open.len() as u64),
         }
     }
 }

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use thermidor_model::NodeId;
 use thermidor_replication::Rules;
 
-/// Among other faults, pauses are so short that some reach their limit, ms.
+/// The limit of a pause in runs with other faults. It is so short that some pauses reach it.
 const SHORT_PAUSE_MAX_MS: u64 = 600;
-/// The longest blackout of an otherwise sound home, ms.
+/// The longest blackout of an otherwise sound home.
 const BLACKOUT_MAX_MS: u64 = 4_000;
 
 impl World {
-    /// A home in which a lease that has run out can be renewed for so long.
+    /// Returns a home in which a lease that has run out can be renewed for `pause_max_ms`.
     pub fn pausing(seed: u64, rules: Rules, pause_max_ms: u64) -> Self {
         let is_traced = std::env::var("SEED").is_ok_and(|traced| traced == seed.to_string());
         let mut world = Self::new(seed, rules, is_traced);
@@ -24,12 +24,12 @@ impl World {
         self.limits.pause_max_ms > 0
     }
 
-    /// Cuts all links for so long. They return in any order during half as long again, and the leader waits for them.
+    /// Cuts all links for `length_ms`. They return in any order within half as long again, and the leader waits.
     pub fn black_out(&mut self, length_ms: u64) {
         let first_us = self.now_us + length_ms * MS;
         let returns = |id: &NodeId| (*id, first_us + self.dice.range(0, length_ms * MS / 2));
         let back_us: BTreeMap<NodeId, u64> = self.nodes.keys().map(returns).collect();
-        self.note(|| format!("all links are cut until {back_us:?}"));
+        self.log(|| format!("all links are cut until {back_us:?}"));
 
         let mut in_order: Vec<u64> = back_us.values().copied().collect();
         in_order.sort_unstable();
@@ -65,6 +65,7 @@ fn run_with_a_blackout(seed: u64, rules: Rules) -> Result<(), String> {
     world.faults_until_us = world.now_us;
     let cut_us = world.now_us + world.dice.range(20, 150) * MS;
     world.run_until(|world| world.now_us >= cut_us).map_err(|broken| format!("seed {seed}: {broken}"))?;
+
     let longest_ms = if seed.is_multiple_of(2) { 4 * LEASE_MS } else { BLACKOUT_MAX_MS };
     let length_ms = world.dice.range(2 * LEASE_MS, longest_ms);
     world.black_out(length_ms);

@@ -29,7 +29,7 @@ pub struct Client {
     /// All values that a block may have after a crash: the flushed one, and those written since, each with the request
     /// that wrote it.
     may_hold: Vec<Vec<(u64, u64)>>,
-    asked: BTreeMap<u64, PendingRequest>,
+    pending: BTreeMap<u64, PendingRequest>,
     next_request: u64,
     next_tag: u64,
     /// Where the device is attached, and in which epoch.
@@ -42,13 +42,13 @@ impl Client {
         Self::of_a_growing_device(blocks, blocks)
     }
 
-    /// For a device that may grow to this size.
-    pub fn of_a_growing_device(blocks: usize, most: usize) -> Self {
+    /// Returns the client of a device that may grow to `blocks_max` blocks.
+    pub fn of_a_growing_device(blocks: usize, blocks_max: usize) -> Self {
         Self {
             blocks,
-            holds: vec![0; most],
-            may_hold: vec![vec![(0, 0)]; most],
-            asked: BTreeMap::new(),
+            holds: vec![0; blocks_max],
+            may_hold: vec![vec![(0, 0)]; blocks_max],
+            pending: BTreeMap::new(),
             next_request: 1,
             next_tag: 1,
             at: None,
@@ -56,10 +56,11 @@ impl Client {
         }
     }
 
-    /// The device is attached: the journal is replayed, everything is read.
+    /// Attaches the device and reads every block back, as a replay of the journal would.
     pub fn attach(&mut self, node: NodeId, epoch: u64, read: impl Fn(usize) -> u64) -> Result<(), String> {
         self.at = Some((node, epoch));
-        self.asked.clear();
+        self.pending.clear();
+
         for block in 0..self.holds.len() {
             let found = read(block);
             if !self.allows(block, found) {
@@ -73,12 +74,12 @@ impl Client {
         Ok(())
     }
 
-    /// The device has grown. The new part is zero, which was checked when the device was attached.
+    /// Records that the device has grown. The new part is zero, which was checked when the device was attached.
     pub fn resized(&mut self, blocks: usize) {
         self.blocks = blocks;
     }
 
-    /// The present content becomes the only one allowed.
+    /// Makes `held` the only content that is allowed.
     pub fn believe(&mut self, held: Vec<u64>) {
         self.may_hold = held.iter().map(|tag| vec![(0, *tag)]).collect();
         self.holds = held;
@@ -96,16 +97,16 @@ impl Client {
 
     pub fn detach(&mut self) {
         self.at = None;
-        self.asked.clear();
+        self.pending.clear();
     }
 
     pub fn running(&self, block: usize) -> bool {
-        self.asked
+        self.pending
             .values()
             .any(|a| matches!(a, PendingRequest::Change { op, .. } if blocks(op).contains(&block)))
     }
 
-    /// A read must return what was answered.
+    /// Checks that a read returns the last write that was answered.
     pub fn read(&self, block: usize, found: u64) -> Result<(), String> {
         if self.running(block) || found == self.holds[block] {
             return Ok(());
@@ -114,55 +115,61 @@ impl Client {
     }
 
     pub fn idle(&self) -> bool {
-        self.asked.is_empty()
+        self.pending.is_empty()
     }
 
-    /// The next request, with the tag of its blocks.
-    pub fn ask(&mut self, dice: &mut Dice, only_flush: bool) -> Option<(u64, DeviceOp, u64)> {
-        if self.asked.len() >= 12 {
+    /// Draws the next request, and returns it with its number and the tag of its blocks.
+    pub fn random_request(&mut self, dice: &mut Dice, only_flush: bool) -> Option<(u64, DeviceOp, u64)> {
+        if self.pending.len() >= 12 {
             return None;
         }
         if only_flush || dice.permille(180) {
-            return Some(self.asks(DeviceOp::Flush));
+            return Some(self.make_request(DeviceOp::Flush));
         }
+
         // Most writes go to a small hot area, like a journal.
         let first = if dice.permille(600) { dice.range(0, 6) } else { dice.range(0, self.blocks as u64) };
         let count = dice.range(1, 4).min(self.blocks as u64 - first);
         if (first..first + count).any(|block| self.running(block as usize)) {
             return None;
         }
+
         let kind = match dice.range(0, 10) {
             0 => OpKind::Discard,
             1 => OpKind::Zero,
             _ => OpKind::Write,
         };
-        Some(self.asks(DeviceOp::Change(Op { kind, offset: first * BLOCK, len: count * BLOCK })))
+        Some(self.make_request(DeviceOp::Change(Op { kind, offset: first * BLOCK, len: count * BLOCK })))
     }
 
-    /// Makes a certain request, with the next number.
-    pub fn asks(&mut self, device: DeviceOp) -> (u64, DeviceOp, u64) {
+    /// Makes the request `device`, with the next number.
+    pub fn make_request(&mut self, device: DeviceOp) -> (u64, DeviceOp, u64) {
         let request = self.next_request;
         self.next_request += 1;
+
         let DeviceOp::Change(op) = device else {
-            let changes = self.asked.iter().filter(|(_, a)| matches!(a, PendingRequest::Change { .. }));
+            let changes = self.pending.iter().filter(|(_, a)| matches!(a, PendingRequest::Change { .. }));
             let running = changes.map(|(request, _)| *request).collect();
-            self.asked.insert(request, PendingRequest::Flush { held: self.holds.clone(), running });
+            self.pending.insert(request, PendingRequest::Flush { held: self.holds.clone(), running });
             return (request, device, 0);
         };
+
         let tag = if op.kind == OpKind::Write { self.next_tag } else { 0 };
         self.next_tag += 1;
         for block in blocks(&op) {
             self.may_hold[block].push((request, tag));
         }
-        self.asked.insert(request, PendingRequest::Change { op, tag });
+        self.pending.insert(request, PendingRequest::Change { op, tag });
         (request, device, tag)
     }
 
-    /// The device answered a request; returns whether that completed a flush.
+    /// Records the device's response to a request, and returns whether it completed a flush.
     pub fn answered(&mut self, request: u64, ok: bool) -> bool {
-        match self.asked.remove(&request) {
+        match self.pending.remove(&request) {
             Some(PendingRequest::Change { op, tag }) if ok => {
-                blocks(&op).for_each(|block| self.holds[block] = tag);
+                for block in blocks(&op) {
+                    self.holds[block] = tag;
+                }
                 false
             }
             Some(PendingRequest::Flush { held, running }) if ok => {

@@ -93,7 +93,7 @@ impl Disk {
         }
     }
 
-    /// The image, for a process that opens it at that time.
+    /// Returns the image as a process finds it that opens it at `opened_ms`.
     pub fn image(&self, opened_ms: u64) -> Image {
         let header = self.header.clone();
         let marked = self.marked.clone();
@@ -139,27 +139,28 @@ impl Disk {
         blocks(&Op { kind: OpKind::Write, offset, len }).map(|block| self.read(block)).collect()
     }
 
-    pub fn piece_hashes(&self, extent: u64) -> ChunkHashes {
-        let pieces_of = |tag: u64| {
+    pub fn chunk_hashes(&self, extent: u64) -> ChunkHashes {
+        let chunks_of = |tag: u64| {
             let mut hash = [0; 32];
             hash[..8].copy_from_slice(&tag.to_le_bytes());
             [hash; (BLOCK / CHUNK_BYTES) as usize]
         };
-        self.extent(extent).into_iter().flat_map(pieces_of).collect()
+        self.extent(extent).into_iter().flat_map(chunks_of).collect()
     }
 
-    /// The extents that differ from another disk's, with their differing pieces.
+    /// The extents that differ from another disk's, with their differing chunks.
     pub fn compare(&self, theirs: &Hashes) -> BTreeMap<u64, Chunks> {
         let compared = theirs
             .iter()
-            .map(|(extent, hashes)| (*extent, Chunks::differing(&self.piece_hashes(*extent), hashes)));
-        compared.filter(|(_, pieces)| *pieces != Chunks::NONE).collect()
+            .map(|(extent, hashes)| (*extent, Chunks::differing(&self.chunk_hashes(*extent), hashes)));
+        compared.filter(|(_, chunks)| *chunks != Chunks::NONE).collect()
     }
 
     pub fn begin(&mut self, token: u64, mut job: Job) {
         if let Job::Sync { seen, .. } = &mut job {
             *seen = self.cached.iter().map(Vec::len).collect();
         }
+
         if let Job::Mark { mark, ahead, declined, note, .. } = &mut job {
             for extent in ahead.drain(..) {
                 let has_data = self.extent(extent).iter().any(|tag| *tag != 0);
@@ -171,6 +172,7 @@ impl Disk {
                 }
             }
         }
+
         self.jobs.insert(token, job);
     }
 
@@ -205,7 +207,7 @@ impl Disk {
                     self.cached[block].drain(..seen);
                 }
                 if let Some(header) = header {
-                    self.note(header);
+                    self.save_position(header);
                 }
             }
             Job::Mark { mark, unmark, note, forget, .. } => {
@@ -241,7 +243,7 @@ impl Disk {
     }
 
     /// Saves a header's position, but not its size.
-    fn note(&mut self, header: &ImageHeader) {
+    fn save_position(&mut self, header: &ImageHeader) {
         self.save(&ImageHeader { size_bytes: self.header.size_bytes, ..header.clone() });
     }
 
@@ -295,11 +297,15 @@ impl Disk {
     /// Changes a block that is only on the disk, not in the page cache; returns its old value.
     pub fn rot(&mut self, block: usize, tag: u64) -> Option<u64> {
         let on_platter = block < self.count() && self.cached[block].is_empty();
-        on_platter.then(|| std::mem::replace(&mut self.stable[block], tag))
+        if !on_platter {
+            return None;
+        }
+        Some(std::mem::replace(&mut self.stable[block], tag))
     }
 
-    /// The process ends; with `power` the page cache is lost too.
+    /// Simulates the end of the process. With `power`, the page cache is lost too.
     pub fn crash(&mut self, power: bool, dice: &mut impl Chance) {
+        // Each job that is under way may have taken effect in part.
         for job in std::mem::take(&mut self.jobs).into_values() {
             match job {
                 Job::Store { op, tags, .. } => {
@@ -310,16 +316,16 @@ impl Disk {
                     }
                 }
                 Job::Sync { header: Some(header), .. } if dice.permille(500) => {
-                    self.note(&header);
+                    self.save_position(&header);
                 }
                 Job::Save { header, note } => {
-                    let most = note.len();
-                    let first: Vec<u64> = note.into_iter().filter(|_| dice.permille(500)).collect();
+                    let entries = note.len();
+                    let survivors: Vec<u64> = note.into_iter().filter(|_| dice.permille(500)).collect();
                     // Map entries are durable before the header.
-                    if first.len() == most && dice.permille(500) {
+                    if survivors.len() == entries && dice.permille(500) {
                         self.save(&header);
                     }
-                    self.noted.extend(first);
+                    self.noted.extend(survivors);
                 }
                 Job::Mark { mark, unmark, note, forget, .. } => {
                     self.checksums.retain(|extent, _| !mark.contains(extent));
@@ -331,6 +337,7 @@ impl Disk {
                 _ => {}
             }
         }
+
         if power {
             self.checksums.retain(|_, _| dice.permille(700));
             for (stable, cached) in self.stable.iter_mut().zip(&mut self.cached) {

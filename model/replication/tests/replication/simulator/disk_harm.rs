@@ -13,20 +13,21 @@ use thermidor_replication::{
 pub struct Harm {
     /// The disk as an earlier power failure left it.
     pub backup: Option<Disk>,
-    /// The image is missing.
+    /// Whether the image is missing.
     pub emptied: bool,
-    /// What the others had when the disk was replaced: up to there it lacks what it had acknowledged.
+    /// The position of the others when the disk was replaced. Up to there, the disk lacks what it had acknowledged.
     lost: Position,
-    /// There is no space for writes until then.
+    /// The time until which there is no space for writes.
     full_until: u64,
     /// A block that can't be read until it is written again.
     sector: Option<usize>,
 }
 
 impl Harm {
-    /// The radiator has another disk.
+    /// Records that the radiator has another disk.
     pub fn renewed(&mut self) {
-        (self.emptied, self.sector) = (false, None);
+        self.emptied = false;
+        self.sector = None;
     }
 }
 
@@ -37,35 +38,40 @@ impl World {
         if !self.harms && !self.rot.is_on() {
             return;
         }
+
         if self.dice.permille(60) {
             let until = self.now_us + self.dice.range(20, 600) * MS;
-            self.note(|| format!("{id}'s disk is full until {}", until / MS - 1000));
+            self.log(|| format!("{id}'s disk is full until {}", until / MS - 1000));
             self.node(id).harm.full_until = until;
         }
+
         let in_sync = &self.raft.volume().in_sync;
         if self.disk_errors == 0 && in_sync.len() >= 2 && in_sync.contains(&id) && self.dice.permille(60) {
             let block = self.dice.range(0, self.size_bytes / BLOCK) as usize;
             if self.is_damaged(block as u64 * BLOCK / EXTENT_BYTES) {
                 return;
             }
+
             self.disk_errors += 1;
-            self.note(|| format!("block {block} of {id} can't be read any more"));
+            self.log(|| format!("block {block} of {id} can't be read any more"));
             self.rot.suspect(block);
             self.node(id).harm.sector = Some(block);
         }
     }
 
-    /// A write finds no space: the process ends, and starts again once there is some.
+    /// Decides whether a write finds no space. If so, the process ends, and starts again once there is some.
     pub fn finds_no_room(&mut self, id: NodeId) -> bool {
         let until = self.nodes[&id].harm.full_until;
         if until <= self.now_us || self.calm || !self.dice.permille(300) {
             return false;
         }
+
         let event = LocalEvent::Full { error: "the disk is full".into() };
         match self.nodes[&id].machine {
             Machine::Active(_) => self.handle_primary(id, PrimaryEvent::Local(event)),
             _ => self.handle_secondary(id, SecondaryEvent::Local(event)),
         }
+
         // Without the rule the error goes into the header, which is written before the process ends.
         if self.rules.full_passes {
             self.crash(id, false, (until - self.now_us) / MS + 2);
@@ -79,19 +85,23 @@ impl World {
         bad.is_some_and(|bad| extents.into_iter().any(|extent| extent == bad))
     }
 
-    /// Reading failed where the protocol needs the bytes: the disk counts as failed, also if it is the only one.
+    /// Handles a failed read whose bytes the protocol needs. The disk counts as failed, even if it is the only one.
     pub fn give_disk_up(&mut self, id: NodeId) {
-        self.note(|| format!("{id} meets its bad sector"));
+        self.log(|| format!("{id} meets its bad sector"));
         let Some(block) = self.node(id).harm.sector.take() else { return };
+
         if matches!(self.nodes[&id].machine, Machine::Active(_)) {
             let extent = block as u64 * BLOCK / EXTENT_BYTES;
             self.handle_primary(id, PrimaryEvent::Unreadable { extent, given: None, error: "EIO".into() });
             if !self.rules.leave_bad_disk {
                 // The service goes on, and reads zeros there.
-                self.node(id).disk.as_mut().map(|disk| disk.rot(block, 0));
+                if let Some(disk) = &mut self.node(id).disk {
+                    disk.rot(block, 0);
+                }
                 return;
             }
         }
+
         let node = self.node(id);
         if let Some(disk) = &mut node.disk {
             disk.bad = true;
@@ -103,7 +113,7 @@ impl World {
         }
     }
 
-    /// Blocks that are written again can be read again.
+    /// Records a write, which makes a bad sector in its blocks readable again.
     pub fn written(&mut self, id: NodeId, op: &Op) {
         let sector = &mut self.node(id).harm.sector;
         *sector = sector.filter(|block| !crate::simulator::disk::blocks(op).contains(block));
@@ -116,6 +126,7 @@ impl World {
         if !self.harms || self.disk_errors > 0 || !self.dice.permille(400) {
             return;
         }
+
         let volume = self.raft.volume().clone();
         let others = volume.in_sync.iter().filter(|other| **other != id);
         let headers: Vec<_> =
@@ -126,25 +137,29 @@ impl World {
         if volume.replicas.get(&id) != Some(&present) || known == Position::default() {
             return;
         }
+
         let older = |disk: &&Disk| disk.header.replica == present && disk.header.latest_position() < known;
         let backup = self.nodes[&id].harm.backup.as_ref().filter(older).cloned();
         let empty = backup.is_none() || self.dice.permille(300);
+
         self.crash(id, true, back_ms);
         self.disk_errors += 1;
         self.harmed += 1;
-        self.note(|| {
+        self.log(|| {
             format!("{id}'s disk is {}", if empty { "emptied" } else { "put back to an older state" })
         });
+
         let node = self.node(id);
-        node.disk = backup.filter(|_| !empty);
-        (node.harm.emptied, node.harm.sector) = (empty, None);
+        node.disk = if empty { None } else { backup };
+        node.harm.emptied = empty;
+        node.harm.sector = None;
         node.harm.lost = reached;
     }
 
     /// Whether the image lacks what it had acknowledged, and was not resynced since.
-    pub fn has_lost(&self, id: NodeId) -> bool {
+    pub fn lacks_acknowledged_data(&self, id: NodeId) -> bool {
         let node = &self.nodes[&id];
-        let back = |disk: &Disk| !disk.header.torn && disk.header.latest_position() > node.harm.lost;
-        node.harm.lost > Position::default() && !node.disk.as_ref().is_some_and(back)
+        let has_caught_up = |disk: &Disk| !disk.header.torn && disk.header.latest_position() > node.harm.lost;
+        node.harm.lost > Position::default() && !node.disk.as_ref().is_some_and(has_caught_up)
     }
 }

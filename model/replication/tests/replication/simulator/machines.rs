@@ -20,7 +20,7 @@ impl World {
             return;
         }
         self.node(id).up = true;
-        self.note(|| format!("{id} starts"));
+        self.log(|| format!("{id} starts"));
         self.renew_machine(id);
     }
 
@@ -33,9 +33,14 @@ impl World {
         if matches!(&node.machine, Machine::Active(_) if !node.fenced) {
             return;
         }
-        let Some(view) = node.view.clone().filter(|_| node.up) else { return };
+        if !node.up {
+            return;
+        }
+        let Some(view) = node.view.clone() else { return };
         let leased = node.lease.0 == view.epoch && node.lease.1 > now_us;
         let Some(replica) = view.replicas.get(&id).copied() else { return };
+
+        // The present machine hands over its image once it is idle.
         let mut image = match std::mem::replace(&mut node.machine, Machine::Down) {
             Machine::Active(active) if node.fenced && active.is_idle() => Some(active.into_image()),
             Machine::Active(active) => {
@@ -49,6 +54,7 @@ impl World {
                     node.machine = Machine::Follower(follower);
                     return;
                 }
+
                 let effects = follower.retire();
                 let idle = follower.is_idle();
                 if !idle {
@@ -61,6 +67,7 @@ impl World {
             }
             Machine::Down => None,
         };
+
         let node = self.node(id);
         // According to the header it has an image. A missing one is reported, and never created again.
         if node.harm.emptied && view.in_sync.contains(&id) {
@@ -71,9 +78,12 @@ impl World {
             node.disk = Some(Disk::new(ImageHeader::new(box_volume(), replica, view.size_bytes)));
             image = None;
         }
+
         let Some(disk) = &node.disk else { return };
         // A running process knows what it wrote; a new one reads the disk.
         let mut image: Image = image.unwrap_or_else(|| disk.image(now_ms));
+
+        // Events and payloads of the previous machine no longer count.
         node.fenced = false;
         node.attached = false;
         node.life += 1;
@@ -83,15 +93,17 @@ impl World {
         let life = node.life;
         let until_ms = node.lease.1 / MS;
         let limits = self.limits;
+
         if view.active == Some(id) && leased {
             // No time passes here: the daemon reads the home's state before it attaches the volume.
             let is_current = view.set_version == self.raft.volume().set_version;
             if rules.ask_who_is_in_sync && image.opened_ms.is_some() && !is_current {
-                self.note(|| format!("{id} does not know yet who is in sync"));
+                self.log(|| format!("{id} does not know yet who is in sync"));
                 self.node(id).machine =
                     Machine::Follower(Box::new(Secondary::with_rules(image, limits, rules)));
                 return;
             }
+
             self.lengthen(id, &mut image);
             let started =
                 Primary::with_rules(id, &box_volume(), &view, image.clone(), until_ms, limits, rules, now_ms);
@@ -99,7 +111,7 @@ impl World {
                 Ok((active, effects)) => {
                     self.node(id).machine = Machine::Active(Box::new(active));
                     self.failovers += 1;
-                    self.note(|| format!("{id} is active in epoch {} marks {:?}", view.epoch, image.marked));
+                    self.log(|| format!("{id} is active in epoch {} marks {:?}", view.epoch, image.marked));
                     self.primary_effects(id, effects);
                     self.begin_to_scrub(id);
                     for to in view.replicas.keys().filter(|to| **to != id) {
@@ -107,7 +119,7 @@ impl World {
                     }
                     return;
                 }
-                Err(why) => self.note(|| format!("{id} can't serve: {why}")),
+                Err(error) => self.log(|| format!("{id} can't serve: {error}")),
             }
         }
         self.node(id).machine = Machine::Follower(Box::new(Secondary::with_rules(image, limits, rules)));
@@ -135,6 +147,7 @@ impl World {
         self.handle_primary(id, PrimaryEvent::Tick);
         self.renew_machine(id);
         self.grow_device(id);
+
         let active = matches!(&self.nodes[&id].machine, Machine::Active(a) if a.serving(self.now_us / MS));
         let doubts = matches!(&self.nodes[&id].machine, Machine::Active(a) if a.in_doubt());
         let started = active
@@ -144,6 +157,7 @@ impl World {
             if self.is_unreadable(id, 0..self.size_bytes.div_ceil(EXTENT_BYTES)) {
                 return self.give_disk_up(id);
             }
+
             self.node(id).attached = true;
             let epoch = self.epoch_of(id);
             let disk = self.nodes[&id].disk.as_ref().unwrap();
@@ -162,17 +176,19 @@ impl World {
         }
     }
 
-    pub fn viewed(&mut self, id: NodeId, volume: Rc<Volume>) {
+    pub fn receive_view(&mut self, id: NodeId, volume: Rc<Volume>) {
         if self.nodes[&id].isolated_until > self.now_us {
             let until = self.nodes[&id].isolated_until;
             return self.at(until, SimulatedEvent::View { node: id, volume });
         }
+
         // A volume only grows, and its set version does not change with it.
         let age = |of: &Rc<Volume>| (of.epoch, of.set_version, of.size_bytes);
-        let newer = |old: &Rc<Volume>| age(old) > age(&volume);
-        if self.nodes[&id].view.as_ref().is_some_and(newer) {
+        let is_newer = |old: &Rc<Volume>| age(old) > age(&volume);
+        if self.nodes[&id].view.as_ref().is_some_and(is_newer) {
             return;
         }
+
         self.node(id).view = Some(volume.clone());
         let life = self.node(id).life;
         if let Machine::Active(_) = self.node(id).machine {
@@ -194,7 +210,7 @@ impl World {
                 PrimaryEffect::Local(local) => self.local(id, local, true),
                 PrimaryEffect::Number { request, seq } => {
                     if let Some(tags) = self.node(id).requests.remove(&request) {
-                        self.numbered(id, request, &tags);
+                        self.check_repair(id, request, &tags);
                         self.node(id).buffers.insert(seq, tags);
                     }
                 }
@@ -215,7 +231,7 @@ impl World {
                     self.queue(session, 0, Some((frame, payload)));
                 }
                 PrimaryEffect::Close { session, reason, replica } => {
-                    self.note(|| format!("{id} closes {session} to {replica}: {reason}"));
+                    self.log(|| format!("{id} closes {session} to {replica}: {reason}"));
                     self.queue(session, 0, None);
                     if let Some(connection) = self.connections.get_mut(&session) {
                         connection.closed = true;
@@ -231,7 +247,7 @@ impl World {
                 PrimaryEffect::Reply { request, ok } => self.reply(id, request, ok),
                 PrimaryEffect::Propose(command) => self.propose(id, command),
                 PrimaryEffect::Fenced { reason } => {
-                    self.note(|| format!("{id} is fenced: {reason}"));
+                    self.log(|| format!("{id} is fenced: {reason}"));
                     self.fenced(id);
                 }
                 PrimaryEffect::Detached => self.detached(id),
@@ -246,10 +262,10 @@ impl World {
                 SecondaryEffect::Send { session, frame } => self.queue(session, 1, Some((frame, vec![]))),
                 SecondaryEffect::Hash { session, extents } => self.job(id, Job::Hash { session, extents }),
                 SecondaryEffect::Close { session, reason } => {
-                    self.note(|| format!("{id} closes {session}: {reason:?}"));
+                    self.log(|| format!("{id} closes {session}: {reason:?}"));
                     self.queue(session, 1, None);
                 }
-                SecondaryEffect::Failed { error } => self.note(|| format!("{id}'s disk failed: {error}")),
+                SecondaryEffect::Failed { error } => self.log(|| format!("{id}'s disk failed: {error}")),
             }
         }
     }
@@ -304,6 +320,7 @@ impl World {
             let has = disk.header.size_bytes;
             return self.violate(format!("{id} is to store {op:?}, and its image has {has} bytes"));
         }
+
         let (now, low, high) = match &job {
             Job::Store { .. } => (self.now_us, 20, 800),
             Job::Sync { .. } => (self.now_us, 200, 8000),
@@ -315,6 +332,7 @@ impl World {
         if let Some(disk) = &mut node.disk {
             disk.begin(token, job);
         }
+
         let us = now + self.dice.range(low * factor, high * factor);
         self.at(us, SimulatedEvent::Disk { node: id, life, token });
     }
@@ -325,8 +343,12 @@ impl World {
         if store && self.finds_no_room(id) {
             return;
         }
+
         let node = self.node(id);
-        let Some(disk) = node.disk.as_mut().filter(|_| node.life == life) else { return };
+        if node.life != life {
+            return;
+        }
+        let Some(disk) = &mut node.disk else { return };
         let bad = disk.bad;
         let job = if bad { None } else { disk.finish(token) };
         let event = match job {
@@ -355,24 +377,27 @@ impl World {
                 return self.fetched(id, id, extent, tags);
             }
             Some(Job::Hash { session, extents }) => {
-                let hashes: Vec<_> = extents.into_iter().map(|x| (x, disk.piece_hashes(x))).collect();
+                let hashes: Vec<_> = extents.into_iter().map(|x| (x, disk.chunk_hashes(x))).collect();
                 if self.is_unreadable(id, hashes.iter().map(|(x, _)| *x)) {
                     return self.give_disk_up(id);
                 }
                 return self.handle_secondary(id, SecondaryEvent::Hashed { session, hashes });
             }
             Some(Job::Compare { replica, session, hashes }) => {
-                let asked: Vec<u64> = hashes.iter().map(|(x, _)| *x).collect();
+                let compared_extents: Vec<u64> = hashes.iter().map(|(x, _)| *x).collect();
                 let mut differing = disk.compare(&hashes);
                 if self.copies_whole_extents {
-                    differing.values_mut().for_each(|pieces| *pieces = Chunks::ALL);
+                    for chunks in differing.values_mut() {
+                        *chunks = Chunks::ALL;
+                    }
                 }
-                if self.is_unreadable(id, asked) {
+                if self.is_unreadable(id, compared_extents) {
                     return self.give_disk_up(id);
                 }
                 return self.handle_primary(id, PrimaryEvent::Compared { replica, session, differing });
             }
         };
+
         match self.node(id).machine {
             Machine::Active(_) => self.handle_primary(id, PrimaryEvent::Local(event)),
             _ => self.handle_secondary(id, SecondaryEvent::Local(event)),

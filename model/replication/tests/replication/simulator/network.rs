@@ -13,18 +13,20 @@ impl World {
         if self.nodes[&id].life != life || self.nodes[&id].fenced || !self.nodes.contains_key(&to) {
             return;
         }
+
         let up = matches!(self.nodes[&to].machine, Machine::Follower(_));
         let cut = self.cut_until.get(&pair(id, to)).is_some_and(|until| *until > self.now_us);
-        let standing = self
+        let is_connected = self
             .connections
             .values()
             .any(|c| !c.closed && c.ends == [(id, life), (to, self.nodes[&to].life)]);
-        if standing {
+        if is_connected {
             return;
         }
         if !up || cut {
             return self.after(10, 40, SimulatedEvent::Connect { node: id, life, to });
         }
+
         let session = self.count();
         let pipe = || Pipe { queued: VecDeque::new(), travelling: VecDeque::new(), last_us: 0 };
         let ends = [(id, life), (to, self.nodes[&to].life)];
@@ -51,6 +53,8 @@ impl World {
         if self.nodes[&id].life != life {
             packet = None;
         }
+
+        // Copies and extents are read from the disk only when they are sent.
         let to_read = match &mut packet {
             Some((Frame::Copy { offset, len, hole, .. }, payload)) => Some((*offset, *len, hole, payload)),
             Some((Frame::Extent { extent, len, hole }, payload)) => {
@@ -70,6 +74,7 @@ impl World {
         if let Some((Frame::Copy { .. }, payload)) = &packet {
             self.rot.copied(payload);
         }
+
         let Some(connection) = self.connections.get_mut(&session) else { return };
         let pipe = &mut connection.pipes[way];
         pipe.last_us = pipe.last_us.max(self.now_us + connection.delay_us + jitter);
@@ -87,6 +92,7 @@ impl World {
             let us = until + self.dice.range(0, 20 * MS);
             return self.at(us, SimulatedEvent::Arrive { session, way });
         }
+
         let Some(packet) = connection.pipes[way].travelling.pop_front() else { return };
         let alive = self.nodes[&to].life == life;
         match packet {
@@ -98,6 +104,7 @@ impl World {
                 if matches!(frame, Frame::Checkpoint(_)) && self.dice.permille(300) {
                     self.after(0, 15, SimulatedEvent::InterruptResync { node: to });
                 }
+
                 let node = self.node(to);
                 node.next_handle += 1;
                 let handle = node.next_handle;
@@ -125,7 +132,7 @@ impl World {
         }
     }
 
-    /// All sessions of a radiator end; the other ends notice after they received what is under way.
+    /// Ends all sessions of a radiator. The other ends notice after they have received what is under way.
     pub fn hang_up(&mut self, id: NodeId) {
         let sessions: Vec<(u64, usize)> = self
             .connections
@@ -140,12 +147,14 @@ impl World {
         }
     }
 
-    pub fn ask(&mut self) {
+    pub fn make_random_request(&mut self) {
         self.after(1, 12, SimulatedEvent::Ask);
         let Some((id, epoch)) = self.client.at else { return };
         if self.epoch_of(id) != epoch || self.nodes[&id].frozen_until > self.now_us {
             return;
         }
+
+        // The client reads a random block back before each request.
         self.see_size(id);
         let block = (self.dice.next() % (self.size_bytes / BLOCK)) as usize;
         if self.is_unreadable(id, [block as u64 * BLOCK / EXTENT_BYTES]) {
@@ -157,6 +166,7 @@ impl World {
                 self.violate(broken);
             }
         }
+
         if self.detaching == epoch {
             return;
         }
@@ -164,14 +174,16 @@ impl World {
         if calm && self.now_us > self.faults_until_us + 200 * MS && !self.client.idle() {
             return;
         }
+
         let mut dice = self.dice.clone();
-        let asked = self.client.ask(&mut dice, calm && self.now_us > self.faults_until_us + 200 * MS);
+        let only_flush = calm && self.now_us > self.faults_until_us + 200 * MS;
+        let drawn = self.client.random_request(&mut dice, only_flush);
         self.dice = dice;
-        if let Some((request, op, tag)) = asked {
+        if let Some((request, op, tag)) = drawn {
             if let DeviceOp::Change(change) = op {
                 self.node(id).requests.insert(request, vec![tag; blocks(&change).len()]);
             }
-            self.note(|| format!("client asks {request} {op:?} tag {tag}"));
+            self.log(|| format!("client asks {request} {op:?} tag {tag}"));
             self.handle_primary(id, PrimaryEvent::Device { request, op });
         }
     }
@@ -185,14 +197,19 @@ impl World {
         if ok && self.now_us / MS >= self.nodes[&id].lease.1 / MS {
             return self.violate(format!("invariant 1: {id} answers without a lease"));
         }
+
         if self.client.at != Some((id, epoch)) || !self.client.answered(request, ok) {
             return;
         }
-        self.note(|| format!("flush {request} answered"));
+
+        self.log(|| format!("flush {request} answered"));
         let members: BTreeSet<NodeId> = self.raft.volume().in_sync.clone();
         let count = (self.size_bytes / BLOCK) as usize;
         let wrong = members.iter().find_map(|member| {
-            let disk = self.nodes[member].disk.as_ref().filter(|_| !self.has_lost(*member))?;
+            let disk = self.nodes[member].disk.as_ref()?;
+            if self.lacks_acknowledged_data(*member) {
+                return None;
+            }
             let allows = |block, tag| self.client.allows(block, self.rot.was(tag));
             let bad = |block: &usize| disk.could_be(*block).any(|tag| !allows(*block, tag));
             let block = (0..count).find(bad)?;

@@ -20,14 +20,14 @@ impl Raft {
     pub fn new(radiators: u64, replicas: u64, size_bytes: u64) -> Self {
         let mut raft = Self { state: joined(radiators as usize), lease_until_us: 0, next_id: 100 };
         let declared = declare(&raft.state, spec(size_bytes));
-        raft.must(declared);
+        raft.apply_accepted(declared);
         for node in 1..=replicas {
             raft.add_replica(node);
         }
         raft
     }
 
-    fn must(&mut self, command: Command) {
+    fn apply_accepted(&mut self, command: Command) {
         let outcome = self.apply(command);
         assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
     }
@@ -42,10 +42,10 @@ impl Raft {
         outcome
     }
 
-    /// The home wants the volume to have this size.
+    /// Declares that the volume is to have this size.
     pub fn grow(&mut self, size_bytes: u64) {
         let declared = declare(&self.state, spec(size_bytes));
-        self.must(declared);
+        self.apply_accepted(declared);
     }
 
     pub fn add_replica(&mut self, node: NodeId) {

@@ -13,14 +13,16 @@ impl World {
         if wanted == self.size_bytes || !self.dice.permille(400) {
             return;
         }
+
         if self.dice.permille(400) {
             let until = self.now_us + self.dice.range(20, 600) * MS;
-            self.note(|| format!("{id} has no room until {}", until / MS - 1000));
+            self.log(|| format!("{id} has no room until {}", until / MS - 1000));
             self.node(id).short_until = until;
         }
+
         let more = self.dice.range(1, 7) * BLOCK;
         let size_bytes = (wanted + more).min(self.size_bytes);
-        self.note(|| format!("the volume is to have {} blocks", size_bytes / BLOCK));
+        self.log(|| format!("the volume is to have {} blocks", size_bytes / BLOCK));
         self.raft.grow(size_bytes);
         self.announce();
     }
@@ -35,6 +37,7 @@ impl World {
         if wanted <= image.header.size_bytes || !self.has_room(id) || !self.dice.permille(500) {
             return;
         }
+
         image.header.size_bytes = wanted;
         if let Some(disk) = &mut self.node(id).disk {
             disk.resize(wanted);
@@ -52,7 +55,7 @@ impl World {
         }
     }
 
-    /// A replica's shell checks the space before it delivers a longer device.
+    /// Reports the free space to a secondary before a frame announces a longer device, as its shell would.
     pub fn check_space(&mut self, id: NodeId, frame: &Frame) {
         if let Frame::Hello { size_bytes, .. } | Frame::Grow { size_bytes } = frame {
             let size_bytes = if self.has_room(id) { *size_bytes } else { 0 };
@@ -60,7 +63,7 @@ impl World {
         }
     }
 
-    /// The file system sees the size of the image.
+    /// Lets the client see the size of the image, as a file system would.
     pub fn see_size(&mut self, id: NodeId) {
         if let Some(disk) = &self.nodes[&id].disk {
             self.client.resized((disk.header.size_bytes / BLOCK) as usize);

@@ -53,12 +53,12 @@ pub struct Node {
     pub id: NodeId,
     pub disk: Option<Disk>,
     pub machine: Machine,
-    /// Raised with every start of the process.
+    /// A counter that rises with every start of the process.
     pub life: u64,
     pub view: Option<Rc<Volume>>,
     pub lease: (u64, u64),
     pub frozen_until: u64,
-    /// It receives nothing from Raft until then.
+    /// The time until which the radiator receives nothing from Raft.
     pub isolated_until: u64,
     pub slow_until: u64,
     pub next_handle: u64,
@@ -69,7 +69,7 @@ pub struct Node {
     /// Whether the process should run.
     pub up: bool,
     pub attached: bool,
-    /// Its disk has no space for a longer image until then.
+    /// The time until which the radiator's disk has no space for a longer image.
     pub short_until: u64,
     pub harm: Harm,
 }
@@ -78,7 +78,7 @@ pub type Packet = Option<(Frame, Vec<u64>)>;
 
 #[derive(Debug)]
 pub struct Pipe {
-    /// Queued at the sender; `None` ends the session.
+    /// The packets that are queued at the sender. `None` ends the session.
     pub queued: VecDeque<Packet>,
     pub travelling: VecDeque<Packet>,
     pub last_us: u64,
@@ -89,7 +89,7 @@ pub struct Connection {
     pub ends: [(NodeId, u64); 2],
     pub pipes: [Pipe; 2],
     pub delay_us: u64,
-    /// The primary has closed it.
+    /// Whether the primary has closed the connection.
     pub closed: bool,
 }
 
@@ -130,9 +130,9 @@ pub struct World {
     pub grace_until_us: u64,
     /// Whether some connections are so slow that their replica is dropped.
     pub has_slow_links: bool,
-    /// Whether a comparison reports all pieces of an extent that differs.
+    /// Whether a comparison reports all chunks of an extent that differs.
     pub copies_whole_extents: bool,
-    /// Of the largest device in this run.
+    /// The size of the largest device in this run.
     pub size_bytes: u64,
     pub rules: Rules,
     pub limits: Limits,
@@ -160,10 +160,12 @@ impl World {
         let extents = dice.range(4, 9);
         let size_bytes = extents * 4 * BLOCK - dice.range(0, 2) * BLOCK;
         let raft = Raft::new(radiators, replicas, size_bytes);
+
         let most_bytes =
             if seed % 4 == 1 || seed % 8 == 7 { size_bytes + 3 * EXTENT_BYTES } else { size_bytes };
         let blocks = |bytes: u64| (bytes / BLOCK) as usize;
         let client = Client::of_a_growing_device(blocks(size_bytes), blocks(most_bytes));
+
         let mut world = Self {
             faults_until_us: dice.range(300, 1500) * MS,
             dice,
@@ -199,13 +201,14 @@ impl World {
             broken: None,
         };
         world.faults_until_us += world.now_us;
+
         for id in 1..=radiators {
             world.nodes.insert(id, Node::new(id));
             world.after(0, 5, SimulatedEvent::Tick { node: id });
         }
         world.announce();
-        for happening in [SimulatedEvent::Plan, SimulatedEvent::Ask, SimulatedEvent::Fault] {
-            world.after(10, 20, happening);
+        for event in [SimulatedEvent::Plan, SimulatedEvent::Ask, SimulatedEvent::Fault] {
+            world.after(10, 20, event);
         }
         world
     }
@@ -214,14 +217,14 @@ impl World {
         self.nodes.get_mut(&id).unwrap()
     }
 
-    pub fn note(&self, text: impl FnOnce() -> String) {
+    pub fn log(&self, text: impl FnOnce() -> String) {
         if self.trace {
             println!("{:>10.3} ms  {}", (self.now_us - 1_000_000) as f64 / 1000.0, text());
         }
     }
 
     pub fn violate(&mut self, text: String) {
-        self.note(|| format!("VIOLATION {text}"));
+        self.log(|| format!("VIOLATION {text}"));
         self.broken.get_or_insert(text);
     }
 
@@ -230,15 +233,15 @@ impl World {
         self.counter
     }
 
-    pub fn at(&mut self, us: u64, what: SimulatedEvent) {
+    pub fn at(&mut self, us: u64, event: SimulatedEvent) {
         let number = self.count();
-        self.agenda.insert((us, number), what);
+        self.agenda.insert((us, number), event);
     }
 
-    /// A time between `low` and `high` milliseconds from now.
-    pub fn after(&mut self, low_ms: u64, high_ms: u64, what: SimulatedEvent) {
+    /// Schedules an event between `low_ms` and `high_ms` from now.
+    pub fn after(&mut self, low_ms: u64, high_ms: u64, event: SimulatedEvent) {
         let us = self.now_us + self.dice.range(low_ms * MS, high_ms * MS + 1);
-        self.at(us, what);
+        self.at(us, event);
     }
 
     /// Runs until the home has recovered; an error is a broken invariant.
@@ -248,13 +251,15 @@ impl World {
 
     pub fn run_until(&mut self, is_done: impl Fn(&mut Self) -> bool) -> Result<(), String> {
         let end_us = self.faults_until_us + 20_000 * MS;
-        while let Some(((us, _), what)) = self.agenda.pop_first() {
+        while let Some(((us, _), event)) = self.agenda.pop_first() {
             self.now_us = self.now_us.max(us);
             if !self.calm && self.now_us >= self.faults_until_us {
                 self.calm_down();
             }
-            self.run_event(what);
+
+            self.run_event(event);
             self.check_single_active();
+
             if let Some(broken) = self.broken.take() {
                 return Err(broken);
             }
@@ -262,15 +267,15 @@ impl World {
                 return Ok(());
             }
             if self.now_us > end_us {
-                return Err(format!("invariant 9: not healed: {}", self.why_not_healed()));
+                return Err(format!("invariant 9: not healed: {}", self.unhealed_reason()));
             }
         }
         Err("nothing happens any more".into())
     }
 
-    /// The radiator that an event concerns: if that is frozen, the event waits.
-    pub fn frozen(&self, what: &SimulatedEvent) -> Option<u64> {
-        let node = match what {
+    /// Returns the time until which an event must wait, if the radiator that it concerns is frozen.
+    pub fn deferred_until(&self, event: &SimulatedEvent) -> Option<u64> {
+        let node = match event {
             SimulatedEvent::Disk { node, .. }
             | SimulatedEvent::View { node, .. }
             | SimulatedEvent::ProposalResult { node, .. }
@@ -283,25 +288,25 @@ impl World {
         Some(self.nodes[&node].frozen_until).filter(|until| *until > self.now_us)
     }
 
-    pub fn run_event(&mut self, what: SimulatedEvent) {
-        if let Some(until) = self.frozen(&what) {
-            return self.at(until, what);
+    pub fn run_event(&mut self, event: SimulatedEvent) {
+        if let Some(until) = self.deferred_until(&event) {
+            return self.at(until, event);
         }
-        match what {
+        match event {
             SimulatedEvent::Transmit { session, way } => self.transmit(session, way),
             SimulatedEvent::Arrive { session, way } => self.arrive(session, way),
             SimulatedEvent::Connect { node, life, to } => self.connect(node, life, to),
             SimulatedEvent::Disk { node, life, token } => self.disk_done(node, life, token),
-            SimulatedEvent::View { node, volume } => self.viewed(node, volume),
+            SimulatedEvent::View { node, volume } => self.receive_view(node, volume),
             SimulatedEvent::ProposalResult { node, life, answer } => {
                 if self.node(node).life == life {
-                    self.note(|| format!("{node} hears {answer:?}"));
+                    self.log(|| format!("{node} hears {answer:?}"));
                     self.handle_primary(node, PrimaryEvent::Answered(answer));
                 }
             }
             SimulatedEvent::Apply { node, life, command, silent } => self.apply(node, life, *command, silent),
             SimulatedEvent::Tick { node } => self.tick(node),
-            SimulatedEvent::Ask => self.ask(),
+            SimulatedEvent::Ask => self.make_random_request(),
             SimulatedEvent::Plan => self.plan(),
             SimulatedEvent::Fault => self.fault(),
             SimulatedEvent::InterruptResync { node } => self.interrupt_resync(node),
@@ -311,7 +316,7 @@ impl World {
 }
 
 impl Node {
-    /// For a run in which the home did not recover.
+    /// Describes the radiator's machine, for a run in which the home did not recover.
     pub fn describe(&self) -> String {
         match &self.machine {
             Machine::Down => format!("{}: down", self.id),
