@@ -27,7 +27,7 @@
 //! # }
 //! ```
 //!
-//! Unsafe code is allowed only for the calls that steer an image's write-back, and for `malloc_trim`.
+//! Unsafe code is allowed here only for the calls that steer an image's write-back, and for `malloc_trim`.
 
 #![deny(unsafe_code)]
 

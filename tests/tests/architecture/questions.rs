@@ -5,7 +5,7 @@ use super::{code, rust};
 use std::collections::BTreeSet;
 
 const TERMINAL_CHECKS: [&str; 5] =
-    ["stdin().is_terminal", "stdin.is_terminal", "can_ask()", ".is_asked()", ".only_if_watched()"];
+    ["stdin().is_terminal", "stdin.is_terminal", "can_ask()", ".is_interactive()", ".only_if_watched()"];
 
 /// The files of the command line that may check for a terminal, each with its reason.
 const ALLOWED: &[(&str, &str)] = &[

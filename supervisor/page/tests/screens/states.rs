@@ -483,7 +483,7 @@ impl StoredHome {
     /// Adds the editor, the store and the invitation, which only an admin may see.
     fn add_admin_pages(
         &self,
-        pages: &mut Vec<(String, maud::Markup)>,
+        pages: &mut Vec<(String, maud::Html)>,
         view: &HomeView,
         site: &SiteFacts,
         locale: &Locale,
