@@ -417,7 +417,7 @@ fn worker(radiator: &Radiator, name: &str) -> Value {
 fn workers_are_listed_and_named_in_the_log(active: &Radiator) {
     let table = stdout(&run(active, "doctor --workers"));
     println!("{table}");
-    assert!(table.starts_with("WORKER") && table.lines().count() > 60, "{table}");
+    assert!(table.trim_start().starts_with("WORKER") && table.lines().count() > 60, "{table}");
     assert!(worker(active, "reconciler")["rounds"].as_u64() > Some(0));
 
     let log = timeline::logged(active);
