@@ -1,4 +1,4 @@
-//! The connection to a vault for restic: a local port that forwards to the vault while this is held.
+//! The connection to a vault for restic: a local port that leads to the vault for as long as the connection is held.
 
 use crate::place::{OwnPlace, PlaceError, PlaceServer};
 use crate::recovery_kit::Kit;
@@ -15,7 +15,8 @@ use thermidor_transport::{Forwarder, OwnCertificate, Pin, Throttle, Welcome, dia
 /// How long to wait for each address of a friend, and for a response.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A connection to a friend's vault, or to what is shown as one. Clones share it.
+/// A connection to a friend's vault, or to a local server that presents a place (a disk, a server or a bucket) or a
+/// spread backup as a vault. Clones share the connection.
 #[derive(Clone)]
 pub struct VaultConnection {
     /// The home whose vault it is.

@@ -1,4 +1,4 @@
-//! The limit on callers that have not shown who they are yet.
+//! Limits the TLS handshakes that are under way, whose callers have not shown who they are yet.
 
 use parking_lot::Mutex;
 use std::collections::VecDeque;

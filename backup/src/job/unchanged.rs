@@ -34,7 +34,8 @@ impl VaultJob<'_> {
         Some(complete_record(record, previous, result, now()))
     }
 
-    /// Whether the vault has all that it was given, can be opened, and has the recorded backup as its last one.
+    /// Whether the vault has all that it was given, can be opened, and has the recorded backup as its last one. That
+    /// is judged by the repository's head, the signed list of its files.
     async fn has_last_backup(&self, record: &mut BackupRecord, now: UnixMs) -> Result<bool, JobError> {
         let folder = self.folder()?;
         let noted = record.head.clone();

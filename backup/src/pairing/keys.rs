@@ -30,10 +30,11 @@ impl Side {
     }
 }
 
-/// The number of words that two people compare. They have 44 bits: somebody in between who knows the code would have to
-/// try that many keys while the people wait.
+/// The number of words that two people compare. Together the words have 44 bits, so a man in the middle who knows the
+/// code would have to try about 2^44 keys while the people wait.
 const WORDS: usize = 4;
 
+/// The length of a derived key in bytes, in the form that ring's HKDF asks for.
 struct Length(usize);
 
 impl KeyType for Length {

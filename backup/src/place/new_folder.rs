@@ -1,4 +1,4 @@
-//! Makes sure that a new place is on a disk of its own.
+//! Makes sure that the folder of a new place for backups is not on a disk that the radiator itself uses.
 
 use super::error::PlaceError;
 use super::files::TOP;
@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use thermidor_host::mountinfo;
 
-/// Creates the folder of a new place, unless it would share a disk with one of `own_folders`, as an empty mount
-/// point does. Returns the device or share that has it.
+/// Creates the folder of a new place, unless it would be in memory or share a disk with one of `own_folders`, as an
+/// empty mount point does. Returns the device or network share that the folder is on.
 pub fn prepare_folder(address: &str, own_folders: &[&Path]) -> Result<String, PlaceError> {
     let top = Path::new(address).join(TOP);
     let existing = top.ancestors().find_map(|path| path.canonicalize().ok()).unwrap_or_default();

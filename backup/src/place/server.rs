@@ -1,4 +1,5 @@
-//! Serves a vault's protocol for a place: restic's requests, and the further requests of jobs.
+//! Serves a vault's protocol for a place (a disk, a server or a bucket that only stores files): restic's requests, and
+//! the further requests of backup jobs.
 
 use super::claims::{OwnPlace, Writer, verify_with_kit};
 use super::error::{PlaceError, if_exists};
@@ -105,6 +106,7 @@ impl PlaceServer {
     }
 }
 
+/// Whether this is an error after which restic would retry in vain.
 fn is_lasting(error: &Option<PlaceError>) -> bool {
     !matches!(
         error,
@@ -165,6 +167,7 @@ impl PlaceSession {
         }
     }
 
+    /// Records an error, unless a lasting one is recorded already.
     fn record_error(&self, error: &PlaceError) {
         self.last_error.send_modify(|last| {
             if !is_lasting(last) {
@@ -208,6 +211,7 @@ impl PlaceSession {
         self.place.claim(self.writer.ok_or(PlaceError::ReadOnly)?).await
     }
 
+    /// Claims the place and makes a repository ready for uploads, once in a session.
     async fn prepare(&self, repository: &str) -> Result<(), PlaceError> {
         let mut prepared = self.prepared.lock().await;
         if !prepared.contains(repository) {
@@ -364,6 +368,8 @@ impl PlaceSession {
         Ok(BlobName::from_digest(hash.finish()))
     }
 
+    /// Carries out a statement that is signed with the home's recovery kit: a new head (the list of a repository's
+    /// files), or a list of files to delete.
     async fn accept_statement(&self, body: Vec<u8>) -> Result<PlaceReply, PlaceError> {
         let place = &self.place;
         let statement = verify_with_kit(&parse_json(&body)?, &place.kit).ok_or(PlaceError::Foreign)?;

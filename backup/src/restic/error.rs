@@ -96,7 +96,7 @@ pub(super) fn is_retry_message(line: &str) -> bool {
     line.contains("returned error, retrying after") || line.contains("operation failed, retrying")
 }
 
-/// Returns the error in a message that restic tries again, if trying again can't help.
+/// Returns the error that one of restic's retry messages reports, if retrying can't help.
 pub(super) fn permanent_error(line: &str) -> Option<ResticError> {
     let has_status =
         |status: &str| line.contains(&format!("({status})")) || line.contains(&format!(" {status} "));
@@ -161,7 +161,7 @@ pub(super) fn from_output(lines: &[String], repository: &Repository) -> ResticEr
         return ResticError::NoSnapshot;
     }
 
-    // Either the repository has no config, or there is none.
+    // restic says this both if the repository is missing and if its config can't be fetched.
     if has("Is there a repository at the following location?") || has("repository does not exist") {
         return if has("(404)") || has("does not exist") || has("404 Not Found") {
             ResticError::Missing
@@ -171,7 +171,7 @@ pub(super) fn from_output(lines: &[String], repository: &Repository) -> ResticEr
     }
 
     if has("repository contains errors") {
-        // The lines before that name the error.
+        // That line is only a summary. The lines before it name the error.
         let first_line: Vec<_> =
             lines.iter().find(|line| !line.trim().is_empty()).cloned().into_iter().collect();
         return ResticError::Damaged(main_error_line(&first_line, repository));

@@ -40,7 +40,8 @@ pub fn free_for_restore(root: &Path, name: &str) -> io::Result<DiskSpace> {
     Ok(DiskSpace { free: space.free + used.bytes, free_files, ..space })
 }
 
-/// Adds the inodes and blocks below a folder; `linked` has the inodes with several names that were counted.
+/// Adds the inodes and blocks below a folder to `used`. `linked` remembers the files with several hard links, so that
+/// each counts once.
 fn add_used(folder: &OpenFolder, used: &mut ContentSize, linked: &mut HashSet<u64>) -> io::Result<()> {
     for name in folder.names()? {
         let Some(metadata) = folder.metadata(&name)? else { continue };
@@ -77,7 +78,7 @@ pub fn stored_bytes(measured: &ContentSize) -> u64 {
     measured.bytes.saturating_add(measured.files.saturating_mul(BYTES_PER_FILE))
 }
 
-/// Whether files of that size and number fit.
+/// Checks that files of that size and number fit into `space`, with a reserve of bytes and of inodes.
 pub fn check_space(measured: &ContentSize, space: DiskSpace) -> Result<(), NotEnoughSpace> {
     let bytes = stored_bytes(measured);
     let needed = bytes.saturating_add((bytes / 20).max(SPARE_MIN));

@@ -9,7 +9,7 @@ use std::os::unix::ffi::OsStrExt;
 
 /// The folders that every Maildir has.
 pub(super) const PARTS: [&str; 3] = ["cur", "new", "tmp"];
-/// The file that says what the small letters among the flags mean.
+/// The file that says which keyword each lowercase letter among a message's flags stands for.
 pub(super) const KEYWORDS: &str = "dovecot-keywords";
 
 /// Messages, by the part of their names that identifies them.
@@ -24,7 +24,7 @@ pub(super) fn is_maildir(folder: &OpenFolder) -> io::Result<bool> {
     Ok(true)
 }
 
-/// Whether a folder of a Maildir contains its messages.
+/// Whether the subfolder `name` of a Maildir is one of the two that hold its messages.
 pub(super) fn has_messages(name: &OsStr) -> bool {
     name == "cur" || name == "new"
 }

@@ -1,5 +1,5 @@
-//! Filling, the only repair: each friend gets the files that it lacks or has damaged, computed from those of the
-//! others. Nothing is recorded about it, since the friends' lists show what is left to do.
+//! Filling, the only repair of a spread backup: each friend gets the files that it lacks or has damaged, computed from
+//! those of the others. No progress is recorded, since the friends' listings show what is left to do.
 
 use super::heads::CONFIG_MAX;
 use super::holder::Holder;
@@ -20,13 +20,14 @@ use thermidor_model::name::HomeName;
 
 /// How long friends are filled before a backup gets its turn.
 pub const FILL_SLICE: Duration = Duration::from_secs(600);
-/// A file comes after those that it refers to, so that each friend's folder is consistent at any moment.
+/// The order in which files are sent. A file comes after those that it refers to, so that each friend's folder is
+/// consistent at any moment.
 pub(super) const ORDER: [BlobKind; 4] =
     [BlobKind::Keys, BlobKind::Data, BlobKind::Index, BlobKind::Snapshots];
 
 impl Spread {
-    /// Fills the friends that answer, and finds those that can take a backup. Only keys are begun after `slice`.
-    /// Returns whether that limit has left something to do.
+    /// Fills the friends that answer, and finds those that can take a backup. Once sending has taken `slice`, no
+    /// further file is begun, except for keys. Returns whether that limit has left something to do.
     pub(super) async fn fill(&self, slice: Duration) -> Result<bool, SpreadError> {
         let writable: Vec<&Holder> = self.members().filter(|holder| holder.is_writable()).collect();
         let prepared = join_all(writable.iter().map(|holder| self.prepare(holder))).await;
@@ -59,7 +60,8 @@ impl Spread {
         Ok(is_cut_short)
     }
 
-    /// Records whether a friend is in step, and gives it the newest head if it lacks that but has all of its files.
+    /// Records whether a friend is in step: it has all existing files that the newest head, the signed list of files,
+    /// names. Gives the friend that head if it lacks the head but has all of its files.
     async fn settle(&self, holder: &Holder, survey: &Survey, head: Option<&Head>) {
         let mut signed =
             head.into_iter().flat_map(blobs_of).filter(|blob| survey.whole.sizes.contains_key(blob));
@@ -148,7 +150,7 @@ impl Spread {
         }
     }
 
-    /// Sends the friends the files that they lack, kind by kind. Returns whether the time was too short.
+    /// Sends the friends the files that they lack, kind by kind. Returns whether the deadline has left files unsent.
     async fn send_lacking(&self, to: &[&Holder], survey: &Survey, deadline: Instant) -> bool {
         // A friend that has missed a file gets none that may refer to it.
         let stopped = Mutex::new(BTreeSet::new());

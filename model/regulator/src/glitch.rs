@@ -1,4 +1,4 @@
-//! One bad reading changes nothing: the last good one stands in for it.
+//! Filters out single bad readings of a temperature sensor: the last good reading stands in for a bad one.
 
 /// A sensor on a battery may take this long for its next report.
 pub(super) const NEXT_REPORT_S: f64 = 3900.0;
@@ -11,7 +11,7 @@ pub(super) struct Glitch {
 }
 
 impl Glitch {
-    /// Whether this is the bad reading that still stands.
+    /// Whether `reading` is the first bad reading, handed in again, and still counts as a single one.
     pub fn is_standing(&self, reading: f64) -> bool {
         !self.is_repeated && self.first.is_some_and(|(first, _)| first == reading)
     }
@@ -42,6 +42,7 @@ impl Outdoors {
     /// No weather changes by this much between two reports.
     const JUMP_K: f64 = 10.0;
 
+    /// Takes a reading, and returns the temperature to use.
     pub fn believe(&mut self, reading_c: Option<f64>, seconds: f64) -> Option<f64> {
         let is_near = |c: &f64| self.last_c.is_none_or(|last_c| (c - last_c).abs() < Self::JUMP_K);
         if !self.glitch.is_single(reading_c.filter(|c| !is_near(c)), seconds, NEXT_REPORT_S) {

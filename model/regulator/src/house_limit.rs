@@ -1,7 +1,8 @@
-//! `energy.limit`: which elements may be on. Radiators tell one another what they draw, so this needs no leader.
+//! Decides which heating elements may be on within the house's limit on power, `energy.limit`. Radiators tell one
+//! another what they draw, so this needs no leader.
 //!
-//! An element first *holds* its place, and goes on only once a later round of news shows that all places that are held
-//! fit the limit. Of two that begin together, at least one so learns of the other.
+//! An element first *holds* a place, which reserves its power. It goes on only once a later round of requests shows
+//! that all held places fit the limit. So of two elements that begin together, at least one learns of the other.
 
 use super::limits::element_w;
 use serde::{Deserialize, Serialize};
@@ -15,7 +16,7 @@ const METER_LAG_S: f64 = 30.0;
 const METER_TIMEOUT_S: f64 = 900.0;
 /// A radiator that has not answered for this long may be dead.
 const DEAD_AFTER_S: f64 = 60.0;
-/// Older news count as none.
+/// The responses of a round that is older than this count as missing.
 const NEWS_MAX_S: f64 = 10.0;
 
 /// What a radiator reports to the others about its power.
@@ -71,6 +72,7 @@ struct HouseRest {
 }
 
 impl HouseRest {
+    /// Takes the meter's reading and the radiators' power, and returns what the rest of the house is taken to draw.
     fn follow(&mut self, surplus_w: Option<f64>, computers_w: f64, elements_w: f64, now_s: f64) -> f64 {
         if elements_w != self.elements.0 {
             self.elements = (elements_w, now_s);
@@ -125,8 +127,9 @@ impl HouseShare {
         let answered_s = if all_answer { now_s } else { self.all_answered_s.unwrap_or(now_s) };
         self.all_answered_s = Some(answered_s);
 
-        // A radiator that is cut off may go on heating, and assumes the same of all others. But it may be dead: so a
-        // meter counts it like an oven, and no room freezes for it.
+        // A radiator that is cut off may go on heating, and assumes the same of all others. But it may also be dead.
+        // So after a while no place is kept for its element if there is a meter, which counts it like any other
+        // appliance, or if this room may freeze.
         let unheard_want = now_s - answered_s < DEAD_AFTER_S || !(surplus_w.is_some() || own.may_freeze);
         let all: Vec<(&RadiatorName, f64, Draw)> = (heard.chain([(me, Some(own))]))
             .filter_map(|(name, draw)| {
@@ -157,6 +160,7 @@ impl HouseShare {
                     .get(name)
                     .is_some_and(|spec| rest_w + computers_w + element_w(spec) <= limit.limit_w)
         };
+
         let has_place = own.wants
             && fits(&|name, draw| draw.wants && could_heat(name) && rank(name, draw) > rank(me, &own));
 

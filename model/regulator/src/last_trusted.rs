@@ -1,4 +1,5 @@
-//! What was known of a room when its sensor was last trusted. It outlasts a restart, since the sensor may not.
+//! What was known of a room when its sensor was last trusted. This is stored, since the sensor may still be lost after
+//! a restart.
 
 use serde::{Deserialize, Serialize};
 use thermidor_model::heat::Inputs;
@@ -9,7 +10,7 @@ const RECENT_S: f64 = 6.0 * 3600.0;
 
 /// A room that is not frozen reads at least this much in °F.
 pub(super) const FREEZING_F: f64 = 32.0;
-/// A room that seems to warm beyond this has thawed in °F.
+/// Readings that rise beyond this are taken to be in °F, from a frozen room that has thawed.
 const HOTTEST_C: f64 = 50.0;
 /// A reading that is further from the last one may be in another unit.
 const SAME_UNIT_K: f64 = 5.0;
@@ -86,7 +87,7 @@ impl LastTrusted {
         self.reading.is_some_and(continues)
     }
 
-    /// Whether the sensor is lost, and `stored` has nothing from about that moment.
+    /// Whether the sensor is lost, and `stored` was not saved at about the time of that loss.
     pub(super) fn is_lost_after(&self, stored: &Self) -> bool {
         let is_later =
             |(lost_ms, stored_ms): (UnixMs, UnixMs)| lost_ms.abs_diff(stored_ms) > STORE_LOSS_INTERVAL_MS;

@@ -1,4 +1,5 @@
-//! The most that computer and element may give: what a person has set, and what keeps case, chip and tank cool.
+//! The most heat that the computer and the element (a resistive heater) may give: the limits that a person has set,
+//! and those that keep case, chip and tank cool.
 
 use super::targets::Targets;
 use thermidor_model::heat::{Activity, Inputs};
@@ -7,7 +8,7 @@ use thermidor_model::spec::{Heats, RadiatorSpec};
 /// The temperature at which a case stops the heat, unless `case_limit` is set.
 const CASE_STOP_C: f64 = 35.0;
 pub(super) const TANK_STOP_C: f64 = 65.0;
-/// Heating goes on this far below a stop.
+/// After a stop, heating resumes once the temperature is this far below the stop's temperature.
 const RESUME_K: f64 = 3.0;
 
 /// How long the computer rests after a chip was hot.
@@ -17,7 +18,8 @@ const CASE_REST_S: f64 = 1800.0;
 
 /// Low power, as a share of full power.
 pub(super) const LOW_SHARE: f64 = 0.1;
-/// The share of what the element leaves of the socket that the computer may take: it follows its demand only roughly.
+/// The computer may take this share of the socket's power that the element leaves. It is less than all, because the
+/// computer follows its demand only roughly.
 const BESIDE_ELEMENT: f64 = 0.9;
 
 /// The limits of one moment.
@@ -31,6 +33,7 @@ pub(super) struct Allowance {
     pub case_is_unknown: bool,
 }
 
+/// What is remembered of overheating from one step to the next.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Overheating {
     case_rest_s: f64,
@@ -75,8 +78,8 @@ pub(super) fn case_stop_c(spec: &RadiatorSpec) -> f64 {
     spec.heating.case_limit_c.unwrap_or(CASE_STOP_C)
 }
 
-/// A room's heater stands apart from the computer. A tank is joined to it, so a hot case may be the only sign of water
-/// that is too hot.
+/// Whether a hot case stops the element too. A room's heater stands apart from the computer. A tank is joined to the
+/// computer, so a hot case may be the only sign of water that is too hot.
 pub(super) fn case_holds_element(spec: &RadiatorSpec) -> bool {
     spec.heats != Heats::Room
 }
@@ -119,7 +122,7 @@ pub(super) fn strongest_w(spec: &RadiatorSpec, inputs: &Inputs<'_>, limit_w: f64
     alone_w.max(computing_w(inputs, limit_w.min(beside_element_w(spec))) + element_w(spec))
 }
 
-/// The mean over the next `seconds` of what `power_w` makes of each limit that is declared for that time.
+/// The mean of `power_w(limit)` over the next `seconds`, during which quiet hours may change the declared limit.
 pub(super) fn mean_ahead_w(
     spec: &RadiatorSpec,
     targets: &Targets<'_>,

@@ -11,12 +11,13 @@ const HOUR_S: f64 = 3600.0;
 const COARSE_K: f64 = 1.0;
 /// A new level is believed after this time if the reading moves.
 const SETTLED_S: f64 = 900.0;
-/// Colder water comes from no pipe.
+/// Mains water is never colder than this.
 const MAINS_MIN_C: f64 = 2.0;
 /// A reading that has not changed for less than this may only be that of a slow sensor.
 const SLOW_S: f64 = 2.0 * HOUR_S;
 
-/// What speaks against a sensor. A restart must not give one that is stuck the same heat again.
+/// The evidence against a sensor. It is stored, so that a restart does not make a stuck sensor trusted again and
+/// repeat the heat that has exposed it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SensorDoubts {
@@ -175,6 +176,7 @@ impl Plausibility {
         (-30.0..=highest_c).contains(&reading_c)
     }
 
+    /// Returns the reading, or the last believed one in place of a single bad reading.
     fn without_glitch(&mut self, reading_c: f64, reported_s: f64, seconds: f64) -> f64 {
         let (Some((believed_c, age_s)), None) = (self.believed, self.new_level_s) else {
             return reading_c;
@@ -188,7 +190,8 @@ impl Plausibility {
         if is_single && age_s <= self.glitch_timeout_s.max(seconds) { believed_c } else { reading_c }
     }
 
-    /// An open window cools a room faster than anything heats it, and a draw fills a tank with cold water at once.
+    /// Whether the temperature can really change so much in that time. An open window cools a room faster than
+    /// anything heats it, and drawing water fills a tank with cold water at once.
     fn can_change(&self, from_c: f64, to_c: f64, seconds: f64) -> bool {
         let rise_k = to_c - from_c;
         let hours = seconds / HOUR_S;
@@ -230,8 +233,8 @@ impl Plausibility {
         (should_have_moved && self.is_unchanged_for(hours)) || self.is_unchanged_for([24.0, 72.0, 168.0])
     }
 
-    /// Whether there should be less heat until the reading changes. What is held well reads the same for hours,
-    /// like a sensor that is stuck; but it answers to less heat.
+    /// Whether to test the sensor with less heat until the reading changes. A temperature that is held well reads the
+    /// same for hours, as with a stuck sensor, but it falls when there is less heat.
     pub fn wants_test(&self, room: Option<&Reckoning>) -> bool {
         self.is_unchanged_for([3.0, 8.0, 12.0]) || (self.owes_answer(room) && self.unchanged_s >= SLOW_S)
     }
@@ -242,7 +245,8 @@ impl Plausibility {
 
     /// The share of its usual heat that a room or a tank gets in a test. In mild weather half may still be too much.
     pub fn test_share(&self, room: Option<&Reckoning>) -> f64 {
-        // Whole degrees have let the most heat into the walls, which leaves the least room for the sun.
+        // A sensor with steps of whole degrees has let the most heat into the walls, which leaves the least margin for
+        // the sun.
         let hours = match room {
             Some(room) if room.was_curbed() && !room.knows_weather() => [3.0; 3],
             _ if self.owes_answer(room) => [3.0, 5.0, 4.0],
@@ -258,8 +262,8 @@ impl Plausibility {
     }
 }
 
-/// When a reading is new. A sensor's last reading is handed in again at every step, so only its changes tell how often
-/// it reports.
+/// Estimates when a reading is new. A sensor's last reading is handed in again at every step, so only its changes tell
+/// how often it reports.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Cadence {
     /// The shortest of the recent times between two changes.
@@ -293,7 +297,7 @@ impl Cadence {
 const LUKEWARM_C: f64 = 35.0;
 /// A smaller change is no answer to heat.
 const ANSWER_K: f64 = 3.0;
-/// The probe is loose once this much rise is missing, and until half of that has been lost again.
+/// The probe counts as loose once this much of the expected rise is missing, and until less than half of it is.
 const MISSING_MAX_K: f64 = 20.0;
 /// The time constant with which a tank cools.
 const COOLING_S: f64 = 5.0 * 86_400.0;
@@ -314,7 +318,7 @@ impl LooseProbe {
         self.missing_k = self.missing_k / (1.0 + seconds / COOLING_S) + expected_k;
         let moved_k = (reading_c - self.level_c).abs();
         if moved_k >= ANSWER_K {
-            // Twice, because drawn water takes heat that no reading shows.
+            // The move counts twice, because drawn water takes heat that no reading shows.
             self.level_c = reading_c;
             self.missing_k -= 2.0 * moved_k;
         }

@@ -14,9 +14,11 @@ const EARLY_S: f64 = 210.0;
 const LANDING_S: f64 = 300.0;
 /// The time in which a distance from the ramp is made up for.
 const FOLLOW_S: f64 = 900.0;
+/// The integral time of the PI controller that follows the ramp.
 const INTEGRAL_S: f64 = 1500.0;
 /// Limit of the learned factor on the heat capacity.
 const CAUTION_MAX: f64 = 4.0;
+/// Limit of the learned lag behind the ramp.
 const LAG_MAX_K: f64 = 0.3;
 
 #[derive(Debug, Clone, Copy)]
@@ -27,7 +29,7 @@ struct Ramp {
     /// Where the walls should be now, in °C, and how far the air should be above them, in kelvins.
     at_c: f64,
     lift_k: f64,
-    /// The heat beyond the holding one that the ramp takes.
+    /// The heat that the ramp takes on top of the heat that holds the temperature.
     rising_w: f64,
     integral_w: f64,
     age_s: f64,
@@ -104,8 +106,9 @@ impl Preheating {
         Some(store.holding_at_w(target_c) + (ramp.integral_w + walls * ramp.rising_w).max(0.0))
     }
 
-    /// The heat for the most urgent of the higher targets to come. `step_k` is the sensor's resolution, and `mean_w`
-    /// tells the most that can be had on average over a time from now.
+    /// Returns the heat for the most urgent of the higher targets to come, or `None` if none needs preheating yet.
+    /// `seconds` have passed since the last step, and `step_k` is the sensor's resolution. `mean_w(time)` is the most
+    /// heat that can be had on average over that time from now.
     pub fn demand_w(
         &mut self,
         targets: &Targets<'_>,
@@ -178,6 +181,7 @@ fn quick_j_per_k(store: &HeatStore) -> f64 {
 }
 
 impl Ramp {
+    /// Returns the heat that keeps the room on the ramp: the planned heat, corrected by a PI controller.
     fn follow(
         &mut self,
         store: &HeatStore,

@@ -1,5 +1,5 @@
-//! What a room should have done since its reading last changed. A sensor that is stuck, slow or coarse shows none
-//! of it.
+//! Dead reckoning of a room: estimates from the heat and the weather how its temperature has moved since the reading
+//! last changed. A sensor that is stuck, slow or coarse shows none of that, so the estimate limits the heat.
 
 use super::glitch::NEXT_REPORT_S;
 use super::store::{HeatStore, air_share};
@@ -15,11 +15,11 @@ const FADE_K: f64 = 0.4;
 
 /// A reading that falls by more at once may be the last of a sensor that is failing.
 const DROP_K: f64 = 0.7;
-/// A room that should have swung by this much more than a step of its sensor has shown that.
+/// If the room should have swung by this much more than a step of its sensor, a working sensor would have shown it.
 const SWING_K: f64 = 1.2;
 
-/// An element leaves this much of the rise to sun and milder weather once a report should have come: without
-/// `outdoor:` and with it.
+/// Once a report is overdue, an element leaves this much of the allowed rise to the sun and to milder weather. The
+/// first value holds without an `outdoor:` sensor, and the second with one.
 const RESERVE_K: [f64; 2] = [1.2, 0.6];
 /// Until a report should have come, an element leaves this much of the rise after a drop.
 pub(super) const DROP_RESERVE_K: f64 = 0.4;
@@ -38,8 +38,9 @@ pub(super) struct Reckoning {
     /// The room when its reading last changed. What is learned later may come from a sensor that is stuck.
     room: HeatStore,
     outdoor_c: Option<f64>,
-    /// The heat of the last minutes, then and now.
+    /// The heat of the last minutes: when the reading last changed, and now.
     recent_w: [f64; 2],
+    /// How far the walls should have warmed since the reading changed.
     walls_k: f64,
     /// How far the room was from its reading at that time: it had just crossed the edge of a step.
     edge_k: f64,
@@ -86,7 +87,8 @@ impl Reckoning {
         }
     }
 
-    /// Heat lifts the air. A reading that has dropped in spite of it gives no right to lift it as far again.
+    /// Takes the previous reckoning into account. If the reading has dropped although heat was lifting the air, that
+    /// lift counts against the allowed rise, so that the air is not lifted as far again.
     pub fn after(mut self, before: &Self) -> Self {
         if self.reading_c() < before.reading_c() - DROP_K {
             let shown_w = before.recent_w[0].min(self.holding_w);
@@ -103,6 +105,7 @@ impl Reckoning {
         self.room.temperature_c
     }
 
+    /// Advances the estimate by `seconds`, in which the room has got `heat_w`.
     pub fn follow(&mut self, heat_w: f64, outdoor_c: Option<f64>, seconds: f64) {
         self.age_s += seconds;
         let warmer_k = outdoor_c.zip(self.outdoor_c).map_or(0.0, |(now_c, then_c)| now_c - then_c);
@@ -167,7 +170,8 @@ impl Reckoning {
         (reserve_k - RESERVE_PER_LACK * (target_c - self.warmer_c).max(0.0)).min(most_k).max(0.0)
     }
 
-    /// Records whether the heat has come up to a full reserve. The room may then never get its fill.
+    /// Records whether the heat was curbed: the rise has come up to a reserve that is larger than the one after a
+    /// drop. [`Self::was_full`] may then never become true.
     pub fn meet_reserve(&mut self, reserve_k: f64) {
         self.was_curbed |=
             reserve_k > DROP_RESERVE_K && self.rise_max_k - reserve_k - self.above_k() <= FADE_K;

@@ -15,13 +15,14 @@ pub(super) struct HeatStore {
     pub loss_w_per_k: f64,
     /// The heat that keeps the present temperature.
     pub holding_w: f64,
-    /// How far heat beyond that lifts a room's air above its walls, in K/W, and how far it has done so now, in
-    /// kelvins.
+    /// How far heat beyond `holding_w` lifts a room's air above its walls, in K/W.
     pub air_k_per_w: f64,
+    /// How far the air is above the walls now, in kelvins.
     pub lift_k: f64,
 }
 
 impl HeatStore {
+    /// The heat that would keep the store at `at_c`.
     pub fn holding_at_w(&self, at_c: f64) -> f64 {
         self.holding_w + self.loss_w_per_k * (at_c - self.temperature_c)
     }

@@ -256,6 +256,7 @@ impl Identity {
         self.home_keys.get(&number).ok_or(IdentityError::NotYet(number))
     }
 
+    /// Seals a secret under the home key of that number.
     pub fn seal(&self, number: u64, name: &str, secret: &[u8]) -> Result<Sealed, IdentityError> {
         Ok(Sealed { key: number, ..self.key_of_number(number)?.seal(name, secret)? })
     }

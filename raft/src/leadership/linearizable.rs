@@ -30,7 +30,8 @@ impl ReadIndexRounds {
         Self(sender)
     }
 
-    /// Returns the index of the last log entry that the home had agreed on; it is applied here.
+    /// Returns the index of the last log entry that the home had agreed on. By then this member has applied that
+    /// entry.
     pub(crate) async fn read_index(&self) -> Result<u64, CallError> {
         let (sender, receiver) = oneshot::channel();
         self.0.send(sender).await.map_err(|_| CallError::Stopped)?;

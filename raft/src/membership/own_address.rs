@@ -30,7 +30,7 @@ fn replacement(node: &Node) -> Option<IpAddr> {
         }
     };
 
-    // The floating address moves to another radiator.
+    // The home's floating address is of no use, because it may move to another radiator.
     let floating = state.spec().and_then(|spec| spec.address).map(|address| address.ip);
     let is_usable = !candidate.is_loopback()
         && !candidate.is_unspecified()
@@ -39,8 +39,9 @@ fn replacement(node: &Node) -> Option<IpAddr> {
     is_usable.then_some(candidate)
 }
 
-/// Replaces the address when the machine has lost it and has another one, and takes the first one back when that
-/// returns: a cable that was out for a moment is faster than Wi-Fi. Runs until the member stops.
+/// Replaces the address when the machine has lost it and has another one. Takes the first address back when that
+/// returns, so that a cable that was out for a moment does not leave the member on slower Wi-Fi. Runs until the member
+/// stops.
 pub(crate) async fn follow(node: Node) {
     let first = node.address();
     let mut is_waiting = false;

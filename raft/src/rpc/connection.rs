@@ -30,7 +30,8 @@ const IN_FLIGHT_MAX: usize = 4096;
 
 /// The longest that connecting (TCP and TLS) may take: TCP sends a lost first SYN again only after a second.
 const DIAL_TIMEOUT: Duration = Duration::from_millis(400);
-/// The dial timeout on this machine. No packet is lost there, and a busy processor gets no faster by another handshake.
+/// The dial timeout for a connection within this machine. No packet is lost there, and a busy processor gets no faster
+/// by another handshake.
 const LOCAL_DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest that a request waits for a connection; then its caller can try another leader.
 const CONNECTION_WAIT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -55,6 +56,7 @@ const STUCK_CONFIRMED_MS: u64 = 40;
 /// The kind of messages that a connection carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Lane {
+    /// Heartbeats, votes and transfers of leadership.
     Beat,
     Log,
     Snapshot,
@@ -256,6 +258,7 @@ impl Connection {
         }
     }
 
+    /// Whether the connection is down, and attempts to connect have been failing for some time.
     pub(crate) fn is_absent(&self) -> bool {
         !self.is_up() && self.failures.is_absent(Instant::now())
     }
@@ -370,7 +373,8 @@ async fn wait_with_pings<T>(
     deadline: Instant,
     mut response: oneshot::Receiver<T>,
 ) -> Result<Result<T, oneshot::error::RecvError>, Elapsed> {
-    // A process that ends here closes its connections; one that is only slow would be slower with a new one.
+    // A local connection needs no pings. A process on this machine that ends closes its connections, and one that is
+    // only slow would be slower with a new connection.
     let pings = if link.is_local { 0 } else { NUDGES_MAX };
     for _ in 0..pings {
         let ping_at = Instant::now() + grace + slowness::stretched(NUDGE_INTERVAL);
@@ -427,7 +431,7 @@ async fn reconnect_on_demand(
     }
 }
 
-/// Starts the two tasks of a connection.
+/// Starts the two tasks of a connection: one writes requests, and one reads responses.
 fn start_tasks(stream: TlsStream<MonitoredStream<TcpStream>>, dial: &Dial) -> Arc<Link> {
     let target = dial.target;
     let lane = dial.lane;

@@ -22,7 +22,8 @@ use thermidor_host::clock::boottime_ns;
 use thermidor_model::{NodeId, State};
 use tokio::time::{Instant, timeout_at};
 
-/// The request whether a member leads now. The leader answers with the index of the last log entry that it has applied.
+/// The verb that asks whether a member leads now. The leader answers with the index of the last log entry that it has
+/// applied.
 pub(crate) const LEADER: &str = "home/leader";
 
 /// The caller, as the handshake has identified it.
@@ -153,7 +154,7 @@ pub(crate) fn serve<'a>(
     }
 }
 
-/// Whether the caller asks another member after the answer that this one does not lead.
+/// Whether only the leader handles this verb, so that the caller tries another member after `NotLeader`.
 fn is_for_the_leader(verb: &str) -> bool {
     verb.starts_with("lead/") || [LEADER, "home/propose"].contains(&verb)
 }
@@ -236,6 +237,7 @@ async fn handle_raft_message(
             node.0.transfer_requested_ns.store(boottime_ns(), std::sync::atomic::Ordering::Relaxed);
             encode(&raft.handle_transfer_leader(request).await.map_err(|e| failed(&e))?)
         }
+        // The remaining verb is `raft/snapshot`, which brings one chunk of a snapshot.
         _ => {
             let arrived = {
                 let mut incoming_snapshots = node.0.incoming_snapshots.lock();

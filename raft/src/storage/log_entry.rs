@@ -52,8 +52,9 @@ impl TryFrom<Envelope> for Logged {
     }
 }
 
-/// The command of a `Begin`. Under this name the releases from 1b6871b6 to 0.2.0 can have it in their log, and stop
-/// when it is committed.
+/// The command of a `Begin`, the entry with which a version starts in the log. It is named `RaiseFeatureLevel`,
+/// because under that name the releases from commit 1b6871b6 to 0.2.0 can have it in their log, and stop when it is
+/// committed.
 #[derive(Serialize, Deserialize)]
 enum Begin<S> {
     RaiseFeatureLevel {

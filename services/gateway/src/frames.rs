@@ -32,7 +32,8 @@ pub struct Standing {
     pub serves: BTreeSet<u16>,
 }
 
-/// A client, as the gateway describes it. A home must not believe that it is from its own network.
+/// A client, as the gateway describes it. Whatever its address, a home must not take the client for one from the
+/// home's own network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Arrival {
     pub port: u16,

@@ -1,4 +1,4 @@
-//! A closed home's end of its lines.
+//! A closed home's end of its lines: the connections that it opens to its gateway, to get clients or to send mail.
 
 use super::frames::{
     self, Arrival, CONNECT_TIMEOUT, FromGateway, FromHome, PING_INTERVAL, RESPONSE_TIMEOUT, Standing,
@@ -42,7 +42,7 @@ pub struct GatewayAccess {
     pub ports: BTreeMap<u16, u16>,
     /// The ports that lead to an app. An app that lacks IPv6 would see its radiator in place of a client that has it.
     pub ipv4_ports: BTreeSet<u16>,
-    /// The mail services that may send through it.
+    /// The mail services that may send through the gateway.
     pub senders: BTreeSet<ServiceName>,
 }
 
@@ -92,6 +92,7 @@ pub struct HomeLine {
     pub offer: Passage,
     /// The gateway's address.
     pub peer: IpAddr,
+    /// Whether the gateway has sent `Go` for the client on this line.
     has_go: bool,
 }
 
@@ -152,8 +153,8 @@ fn line_error_of(error: DialError) -> LineError {
     }
 }
 
-/// Cleans the gateway's text, which ends up in `status` and in a line of SMTP. Without backticks it suggests no
-/// command.
+/// Cleans the gateway's text, which ends up in `status` and in a line of SMTP. Backticks are removed, so that the text
+/// can't seem to suggest a command.
 fn printable(text: &str) -> String {
     text.chars().filter(|c| (c.is_ascii_graphic() && *c != '`') || *c == ' ').take(REASON_MAX).collect()
 }

@@ -1,8 +1,9 @@
 //! A gateway: a friend's vault process that passes connections on to closed homes, and connects their outgoing mail.
 //!
-//! A home dials the vault's port and keeps such *lines* open. Each line carries one client, or one connection to a
-//! mail server. `frames` has the messages that come before that. A closed home's ingress uses [`Dialer`] and
-//! [`HomeLine`], and [`Gateway`] is the gateway's end.
+//! A closed home, which can't be reached from the internet, dials the vault's port and keeps these connections open.
+//! They are called *lines*. Each line carries one client, or one connection to a mail server. `frames` has the
+//! messages that come before that. A closed home's ingress uses [`Dialer`] and [`HomeLine`], and [`Gateway`] is the
+//! gateway's end.
 //!
 //! ```no_run
 //! use thermidor_gateway::{Dialer, GatewayAccess, LineError};

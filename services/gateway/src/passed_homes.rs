@@ -1,4 +1,5 @@
-//! The homes whose gateway this vault is: which of them a connection is for, and what each may ask for.
+//! The gateway's end: the homes to which this vault passes connections on, which of them a connection is for, and what
+//! each may ask for. A *line* is a connection that such a home has opened to the gateway.
 
 use super::frames::{self, Arrival, CONNECT_TIMEOUT, FromGateway, FromHome, RESPONSE_TIMEOUT};
 use super::proxy_header;
@@ -40,6 +41,7 @@ pub struct PassedTerms {
     pub passage: Passage,
 }
 
+/// One home to which connections are passed on, with its lines and the permits that limit its connections.
 pub struct PassedHome {
     name: HomeName,
     terms: PassedTerms,
@@ -90,6 +92,7 @@ impl Gateway {
         }
     }
 
+    /// Replaces the set of homes. A home that is left out, or whose terms have changed, is disconnected.
     pub fn set_terms(&self, all: BTreeMap<HomeName, PassedTerms>) {
         let mut homes = self.homes.lock();
         homes.retain(|name, (home, _)| all.get(name) == Some(&home.terms));

@@ -23,7 +23,8 @@ pub(super) struct SendCounts {
 }
 
 impl SendCounts {
-    /// A file that a power cut has damaged costs one day's count, and must not stop the vault.
+    /// Loads the counts. A file that a power cut has damaged is ignored: that costs one day's counts, and must not
+    /// stop the vault.
     pub fn load(folder: &Path) -> Self {
         let path = folder.join(FILE);
         let read =

@@ -1,4 +1,4 @@
-//! The idle lines of one home at its gateway, and how a client gets one.
+//! The idle lines (open connections) of one home at its gateway, and how a client gets one.
 //!
 //! Nothing is read from a client before a radiator has reached the service. So the client can be offered to another
 //! radiator if the first is silent or can't serve it, and the first that is ready gets it.
@@ -39,7 +39,7 @@ pub(super) struct Radiator {
 
 struct RadiatorTimes {
     last_seen: Instant,
-    /// When the first offer since `last_seen` was made. A radiator that lives opens a new line for each.
+    /// When the first offer since `last_seen` was made. A live radiator opens a new line after each offer.
     offered: Option<Instant>,
 }
 
@@ -73,6 +73,7 @@ enum OfferResponse {
 struct Offer {
     arrival: Arrival,
     radiator: NodeId,
+    /// Whether the client has sent anything yet.
     has_spoken: watch::Receiver<bool>,
     /// The queue stays short: the client's task waits for nothing else, and each response has taken a frame.
     responses: mpsc::UnboundedSender<OfferResponse>,

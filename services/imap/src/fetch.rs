@@ -81,7 +81,8 @@ impl ImapSession {
             return Ok((uids, 0));
         }
 
-        // A message may just have been deleted. From here on the numbers stay, for FETCH reports no deletions.
+        // A message may just have been deleted, so the folder is counted again. From here on the sequence numbers
+        // don't change, because a server reports no deletions during FETCH.
         let messages = self.examine(folder).await?.messages;
         for first in (1..=messages).step_by(UID_PAGE as usize) {
             let last = messages.min(first.saturating_add(UID_PAGE - 1));

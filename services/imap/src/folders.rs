@@ -12,12 +12,14 @@ pub struct ListedFolder {
     pub attributes: Vec<String>,
 }
 
+/// What STATUS reports of a folder.
 pub struct FolderExtent {
     pub uid_validity: u32,
     pub last_uid: u32,
     pub messages: u32,
 }
 
+/// What EXAMINE reports of a folder.
 pub struct OpenedFolder {
     pub uid_validity: u32,
     pub messages: u32,

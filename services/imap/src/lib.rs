@@ -1,6 +1,6 @@
-//! The IMAP client of the import and of the probes.
+//! The IMAP client that the mail import and the probes use.
 //!
-//! [`ImapSession`] sends commands, [`answer`] parses the server's responses, and [`fetch`] reads a folder's messages
+//! [`ImapSession`] sends commands, [`response`] parses the server's responses, and [`fetch`] reads a folder's messages
 //! in groups.
 //!
 //! ```no_run

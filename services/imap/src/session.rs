@@ -110,7 +110,7 @@ pub struct ImapSession {
 }
 
 impl ImapSession {
-    /// Connects to a host whose certificate has this name. Nothing but STARTTLS is ever sent without TLS.
+    /// Connects to `host`, whose certificate must be for `name`. Nothing but STARTTLS is ever sent without TLS.
     pub async fn connect(
         host: &str,
         port: u16,
@@ -238,8 +238,8 @@ impl ImapSession {
         Ok(())
     }
 
-    /// Each time the server asks for more, it gets the next of `rest`: bytes, and what follows them in their line.
-    /// Errors never contain the command, which may have a password.
+    /// Sends a command and reads its responses. Each time the server asks for more, it gets the next of `rest`: bytes,
+    /// and what follows them in their line. Errors never contain the command, which may have a password.
     async fn exchange(
         &mut self,
         command: &str,
@@ -273,6 +273,7 @@ impl ImapSession {
         Err(self.broken(&io::Error::other("its answer does not end")))
     }
 
+    /// Returns `Later` for a refusal that seems transient, and the error that `otherwise` makes for any other.
     fn refusal(&self, message: &str, otherwise: fn(String) -> ImapError) -> ImapError {
         let text = format!("{} says `{}`", self.name, printable(message));
         let lower = message.to_ascii_lowercase();

@@ -1,4 +1,4 @@
-//! Keeps the rules in the kernel, through the program nft, and reads what they have refused.
+//! Keeps the services' firewall rules in the kernel, through the program nft, and reads what they have refused.
 
 use super::return_route;
 use super::rules::{FirewallRules, TABLE};
@@ -106,8 +106,8 @@ impl Firewall {
         &self.refused
     }
 
-    /// Adds the routing rules for apps. Without them clients get through all the same, and the ingress reports that
-    /// apps don't see them.
+    /// Adds the routing rules for apps. Without these rules clients still get through, and the ingress reports that
+    /// apps don't see their clients' addresses.
     async fn keep_return_route(&mut self, rules: &FirewallRules) {
         if rules.apps.is_none() {
             return;

@@ -1,5 +1,5 @@
-//! The rules that were loaded last. Daemon and guard both keep them in force, so they share this record in the run
-//! folder.
+//! The firewall rules that were loaded last. Daemon and guard both keep them in force, so they share this record in
+//! the run folder.
 
 use super::firewall::NFT_TIMEOUT;
 use super::rules::FirewallRules;

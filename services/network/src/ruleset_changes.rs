@@ -22,7 +22,8 @@ pub struct RulesetChanges {
     is_relevant: fn(&[u8]) -> bool,
 }
 
-/// Each notification has the name of its table. A batch that was cut off may have had the name in the lost part.
+/// Whether a batch of notifications may be about Thermidor's table. Each notification has the name of its table. A
+/// batch that was cut off may have had the name in the lost part.
 fn may_concern_own_table(batch: &[u8]) -> bool {
     let name = TABLE.rsplit(' ').next().unwrap_or(TABLE).as_bytes();
     batch.len() >= BATCH_MAX || batch.windows(name.len()).any(|bytes| bytes == name)

@@ -47,7 +47,7 @@ pub struct Disk {
 #[derive(Debug, Default)]
 pub struct LocalHashes(Arc<Mutex<BTreeMap<u64, io::Result<ChunkHashes>>>>);
 
-/// Two threads write headers; an older one must not overwrite a newer one.
+/// Orders the writes of the image's header. Two threads write it, and an older header must not overwrite a newer one.
 #[derive(Debug, Default)]
 struct Headers {
     issued: AtomicU64,

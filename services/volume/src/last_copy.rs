@@ -1,5 +1,5 @@
 //! Uses the last copy of a volume again after it has failed: at once if a check finds all of it, otherwise only if a
-//! person accepts what is lost. The home replaces any other copy.
+//! person accepts what is lost. A failed copy that is not the last one is replaced by the home instead.
 
 use super::control::Refused;
 use super::image::direct_read::finish_writes;
@@ -172,7 +172,8 @@ impl Process {
         }
     }
 
-    /// Opens the image again, as a new process would. If `is_older`, a person knows that the disk was put back.
+    /// Opens the image again, as a new process would. If `is_older`, a person knows that the disk was put back to an
+    /// older state.
     async fn reopen_image(self: &Arc<Self>, id: ReplicaId, is_older: bool) -> Result<(), String> {
         let _step = self.steps.lock().await;
         let failed_too =

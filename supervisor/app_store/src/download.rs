@@ -37,7 +37,7 @@ fn is_loopback(url: &Url) -> bool {
     url.host_str().and_then(|host| host.parse::<IpAddr>().ok()).is_some_and(|ip| ip.is_loopback())
 }
 
-/// The path of the archive in `cache`, from which old files are deleted.
+/// Returns the path of the archive in `cache`, and downloads it if it is not there. Deletes old files there first.
 pub(crate) fn cached(url: &Url, cache: &Path) -> io::Result<PathBuf> {
     fs::create_dir_all(cache)?;
     for file in fs::read_dir(cache)? {

@@ -139,7 +139,8 @@ impl StoreEntry {
     }
 }
 
-/// Beside a JSON file, a YAML file without `x-runtipi` is a leftover that is often out of date.
+/// Reads the entry's Compose file, from YAML or JSON. Beside a JSON file, a YAML file without `x-runtipi` is a
+/// leftover that is often out of date.
 fn compose_of(files: &EntryFiles, config: &EntryConfig) -> Result<Value, StoreError> {
     let has_json = files.contains_key(COMPOSE_JSON) && config.dynamic_config != Some(false);
     match text(files, COMPOSE_YAML).and_then(|text| Ok(compose_as_json(COMPOSE_YAML, text)?)) {

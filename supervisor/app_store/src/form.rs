@@ -162,7 +162,7 @@ impl FormField {
         (!fits).then(|| format!("must be {what}"))
     }
 
-    /// Apps rely on the length: `min` hexadecimal digits, or `min` bytes in Base64.
+    /// Generates a random value. Apps rely on its length: `min` hexadecimal digits, or `min` bytes in Base64.
     fn random(&self) -> String {
         let length = self.min.filter(|min| *min > 0).unwrap_or(RANDOM_LENGTH).min(VALUE_MAX);
         let bytes: Vec<u8> = rand::random_iter().take(length).collect();

@@ -1,4 +1,5 @@
-//! What a project gets of a radiator beyond an ordinary container. What is harmless is listed, and all else needs consent.
+//! What a project gets of a radiator beyond an ordinary container. What is harmless is listed, and all else needs
+//! consent.
 
 use crate::error::{StoreError, printable};
 use crate::json_format::{entries, items, text};
@@ -36,7 +37,7 @@ pub(crate) struct HostAccess {
 }
 
 impl HostAccess {
-    /// `app` is what the reader has made of `compose`.
+    /// Finds what a project gets of the radiator. `app` is the result of parsing `compose`.
     pub fn of(compose: &Value, app: &AppSpec, media: Option<&MediaChoice>) -> Result<Self, StoreError> {
         let mut access = Self::default();
         for (section, definitions) in entries(compose) {
@@ -89,7 +90,8 @@ impl HostAccess {
     }
 }
 
-/// The engine follows links in the radiator's folders when it mounts them.
+/// Whether `path` lies below another path that the app mounts writable. The app could replace it with a link, and the
+/// container engine follows links in the radiator's folders when it mounts them.
 fn is_in_written_mount(app: &AppSpec, path: &str) -> bool {
     app.contents.values().any(|content| match &content.origin {
         Origin::Path(outer) => !content.read_only && outer != path && below(outer, path).is_some(),

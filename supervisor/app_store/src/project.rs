@@ -41,7 +41,8 @@ pub struct AppChoices {
     pub taken_ports: BTreeSet<u16>,
     /// The secrets that the home has kept since the app was removed. They win over answers.
     pub kept_secrets: BTreeSet<String>,
-    /// The images that its parts had then. They win over the entry's, which might migrate the data with no way back.
+    /// The images that the app's parts had when it was removed. They win over the entry's, which might migrate the
+    /// data with no way back.
     pub kept_images: BTreeMap<String, String>,
 }
 
@@ -175,8 +176,9 @@ impl NewProject {
         is_same && !has_additions && !self.has_secrets_in_files
     }
 
-    /// Its own network `KEY` is `NAME_KEY` to other apps, one of which may have that as an external network. Only a `home`
-    /// that was read with this project shows that.
+    /// Asks for consent to the networks that the app shares with others. Its own network `KEY` is `NAME_KEY` to other
+    /// apps, one of which may use that as an external network. Only a `home` that was read with this project shows
+    /// that.
     pub fn demand_shared_networks(&mut self, name: &ServiceName, home: &HomeSpec) {
         let app = home.services.get(name).and_then(|service| service.app.as_deref());
         for network in app.into_iter().flat_map(|app| app.shared_networks()) {
@@ -257,7 +259,8 @@ impl NewProject {
     }
 }
 
-/// Returns a note if the entry has other images than those with which the app was removed.
+/// Puts the images with which the app was removed into `compose`. Returns a note if the entry offers other ones. Fails
+/// if no image is from the same repository as before, since the kept data is then another app's.
 fn put_in_kept_images(compose: &mut Value, choices: &AppChoices) -> Result<Option<String>, StoreError> {
     let mut is_same_app = choices.kept_images.is_empty();
     let mut newer = BTreeSet::new();

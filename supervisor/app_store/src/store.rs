@@ -152,7 +152,8 @@ fn visit_folder(apps: &Path, visitor: Visitor<'_>) -> io::Result<()> {
     Ok(())
 }
 
-/// Reads the records of long names itself, because the library would read one of any size.
+/// Visits the files of a .tar.gz archive. The records of long names are read here, because the library would read one
+/// of any size.
 fn visit_archive(file: &Path, visitor: Visitor<'_>) -> io::Result<()> {
     let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(File::open(file)?));
     let mut long_name = None;
@@ -181,7 +182,7 @@ fn visit_archive(file: &Path, visitor: Visitor<'_>) -> io::Result<()> {
     Ok(())
 }
 
-/// The archive of a repository has one folder around everything.
+/// Splits `apps/ID/PATH` into id and path. The archive of a repository has one more folder around everything.
 fn in_apps(name: &str) -> Option<(&str, &str)> {
     name.split_once('/')?.1.strip_prefix("apps/").or(name.strip_prefix("apps/"))?.split_once('/')
 }

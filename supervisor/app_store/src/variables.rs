@@ -17,6 +17,7 @@ const SECRETS_MAX: usize = 100;
 /// Values by the name of their variable.
 pub(crate) type Values = BTreeMap<String, String>;
 
+/// Replaces the variables of one entry, and collects the secrets that the result needs.
 #[derive(Default)]
 pub(crate) struct Substitution {
     /// The value of each variable. A secret has its marked name here instead.
@@ -53,6 +54,7 @@ impl Substitution {
         Ok(expanded)
     }
 
+    /// Adds a text to the total that was written, and refuses an entry that has exceeded the limits.
     fn count(&mut self, text: &str) -> Result<(), StoreError> {
         self.written_bytes += text.len();
         if self.written_bytes > TEXT_MAX_BYTES || self.sealed.len() > SECRETS_MAX {
@@ -63,6 +65,8 @@ impl Substitution {
         Ok(())
     }
 
+    /// Replaces the marked names in a text with the secrets' values. After a split at the marks, every second segment
+    /// is a name.
     fn revealed(&mut self, marked: &str) -> Result<String, StoreError> {
         let mut whole = String::new();
         for (index, segment) in marked.split(MARK).enumerate() {
@@ -126,6 +130,7 @@ impl Substitution {
     /// A value as the Compose file has it. A container's variable that contains a secret is sealed whole.
     fn written(&mut self, marked: &str, path: &[&str]) -> Result<String, StoreError> {
         let segments: Vec<&str> = marked.split(MARK).collect();
+        // A value that is only a secret is sealed under that secret's name, and any other under its key's name.
         if let (["services", _, "environment", _], ["", name, ""])
         | (["services", _, "environment", name], [_, _, ..]) = (path, &segments[..])
         {

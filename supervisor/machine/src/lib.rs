@@ -3,7 +3,7 @@
 //! - [`guard`] holds the radiator's leases, and pauses or kills the services that have none.
 //! - [`upgrade`] stages a new program and switches to it together with the other members.
 //! - [`membership`] replaces the machine's identity when it joins again or starts over.
-//! - [`filler_floors`] throttles filler when the daemon dies.
+//! - [`filler_floors`] throttles filler, the work that is done for its heat, when the daemon dies.
 //! - [`systemd`] and [`replaced_program`] deal with the units and their processes.
 //!
 //! The daemon talks to the guard through a [`guard::GuardClient`]:

@@ -1,5 +1,5 @@
-//! Tells systemd that a process is ready, what it does, and that it lives: the protocol of sd_notify(3). Asks it for
-//! units of their own for processes that outlive the daemon.
+//! Tells systemd that a process is ready, what it does, and that it is alive: the protocol of sd_notify(3). Also asks
+//! systemd for separate units for processes that outlive the daemon.
 
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -13,7 +13,7 @@ use thermidor_worker::{Stopped, Worker};
 use tokio::sync::{OnceCell, watch};
 use tokio::time::Instant;
 
-/// How often a process says that it lives if systemd does not wait for that.
+/// How often a process reports that it is alive if systemd has set no watchdog.
 const SELDOM: Duration = Duration::from_secs(3600);
 
 /// Sends `NAME=value`, one a line. Does nothing if systemd has not asked to be told.
@@ -38,7 +38,7 @@ pub async fn is_shutting_down() -> bool {
     std::env::var_os("NOTIFY_SOCKET").is_some() && blocking(is_stopping).await
 }
 
-/// The same for a unit that does not report to systemd. Blocks.
+/// Like [`is_shutting_down`], but also for a unit that does not report to systemd. Blocks.
 pub(crate) fn is_stopping() -> bool {
     if std::env::var_os("INVOCATION_ID").is_none() && std::env::var_os("NOTIFY_SOCKET").is_none() {
         return false;
@@ -49,7 +49,7 @@ pub(crate) fn is_stopping() -> bool {
         .is_ok_and(|said| said.stdout.trim_ascii() == b"stopping")
 }
 
-/// How often to say that this process lives: three times while systemd waits for it.
+/// How often to report that this process is alive: three times within the watchdog's timeout.
 pub fn watchdog_interval() -> Duration {
     let told = std::env::var("WATCHDOG_USEC").ok();
     pause(told.as_deref())
@@ -68,6 +68,7 @@ pub async fn in_own_unit(name: &str, description: &str, properties: &[&str]) -> 
     if std::env::var_os("NOTIFY_SOCKET").is_none() {
         return Vec::new();
     }
+
     let works = WORKS.get_or_try_init(|| async {
         let mut trial = tokio::process::Command::new(SCOPE[0]);
         let done = trial.args(&SCOPE[1..]).arg("true").env_remove("NOTIFY_SOCKET").output().await?;
@@ -78,6 +79,7 @@ pub async fn in_own_unit(name: &str, description: &str, properties: &[&str]) -> 
         tracing::warn!("systemd creates no unit for the {name}, so it runs in the daemon's: {e}");
         return Vec::new();
     }
+
     // The unit of the previous process may not have ended yet.
     let unit = format!("--unit=thermidor-{name}-{:04x}", rand::random::<u16>());
     let options = [unit, format!("--description={description}")].into_iter();
@@ -86,8 +88,8 @@ pub async fn in_own_unit(name: &str, description: &str, properties: &[&str]) -> 
     words.chain(options).chain(["--".into()]).map(OsString::from).collect()
 }
 
-/// Tells systemd that the daemon is ready, and then that it lives and what it does, for as long as its tasks and those of
-/// consensus get their turn.
+/// Tells systemd that the daemon is ready, and then that it is alive and what it does. The signs of life stop if the
+/// daemon's tasks or those of consensus are no longer scheduled.
 pub struct SystemdNotifier {
     node: Node,
     states: StateWatch,

@@ -1,4 +1,4 @@
-//! What the page's forms do.
+//! The handlers for the forms of the home's web page.
 
 use crate::input::{self, incomplete};
 use crate::replies::{html, or_failure};
@@ -14,7 +14,7 @@ use thermidor_api::page::action::{DeedReport, PageAction};
 use thermidor_api::page::{Act, HomeYaml, Invite, Mailboxes, OwnMailbox, Right, View, WhoAmI, YamlDraft};
 use thermidor_model::ServiceName;
 
-/// The script sends this header if it will show the response within the screen.
+/// The page's script sends this header if it will show the response within the current screen.
 const IN_PLACE: &str = "x-in-place";
 
 /// Returns the address of the screen that a form was on.
@@ -51,6 +51,8 @@ pub async fn carry_out(visit: &Visit, deed: PageAction) -> Result<DeedReport, Fo
     }
 }
 
+/// Carries out the action of a form. The outcome is shown within the screen if the script has asked for that.
+/// Otherwise a change of the heating leads back to its screen, and any other action gets a page with its outcome.
 pub async fn act(Extension(visit): Visited) -> Response {
     let response = async {
         let view = visit.daemon.ask(View).await?;
@@ -144,6 +146,7 @@ pub async fn mailbox(Extension(visit): Visited) -> Response {
     or_failure(&visit, response).await
 }
 
+/// Reads what a form asks for: an app password if it has the field `label`, and otherwise a new password.
 async fn mailbox_change(
     visit: &Visit,
     service: &ServiceName,

@@ -29,7 +29,7 @@ const POLL_INTERVAL_MS: u64 = 2000;
 /// The least time between two renderings while the state keeps changing.
 const RENDER_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
-/// The page must not be called live while the daemon hangs.
+/// How long the daemon may take to send a view. The page must not claim to be live while the daemon hangs.
 const VIEW_TIMEOUT: Duration = Duration::from_secs(6);
 
 const LOG_LINES: u32 = 200;

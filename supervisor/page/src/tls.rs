@@ -1,4 +1,4 @@
-//! TLS without a key: the daemon signs each handshake.
+//! TLS for the page's server, which does not have the private key: the daemon signs each handshake for it.
 
 use crate::daemon::Daemon;
 use rustls::server::{ClientHello, ResolvesServerCert};

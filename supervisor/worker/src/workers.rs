@@ -18,7 +18,7 @@ pub struct Workers {
     tasks: Arc<Mutex<JoinSet<&'static str>>>,
 }
 
-/// Workers are meant to run until the daemon ends them.
+/// Why a worker has ended. This is an error, because workers are meant to run until the daemon ends them.
 #[derive(Debug, thiserror::Error)]
 pub enum WorkerEnded {
     #[error("the daemon's worker {0} ended unexpectedly")]

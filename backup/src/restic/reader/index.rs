@@ -47,7 +47,7 @@ pub(super) struct Index {
     packs: Vec<BlobName>,
     /// Sorted by id once all files were added.
     blobs: Vec<Location>,
-    /// For each pack with folders: the offset after the last of them.
+    /// For each pack with tree blobs, which describe folders: the offset after the last of these blobs.
     tree_ends: HashMap<BlobName, u64>,
 }
 
@@ -129,7 +129,7 @@ impl Index {
         self.packs[location.pack as usize]
     }
 
-    /// How many bytes at the start of a pack contain its folders; `None` if it has none.
+    /// How many bytes at the start of a pack contain its tree blobs; `None` if it has none.
     pub fn tree_end(&self, pack: BlobName) -> Option<u64> {
         self.tree_ends.get(&pack).copied()
     }

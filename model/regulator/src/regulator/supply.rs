@@ -6,15 +6,17 @@ use crate::limits::{
 };
 use thermidor_model::heat::{Activity, Decision, ElementFault, HeatFault, Inputs};
 
-/// An element is large if all heat is this many times the computer's.
+/// An element counts as large if computer and element together give at least this many times the computer's heat.
 const LARGE_ELEMENT_FACTOR: f64 = 5.0;
 /// A large element goes on this far below the aim, and off this far above it.
 const ON_K: f64 = 0.145;
 const OFF_K: f64 = 0.5;
-/// A room that is to be this much warmer than it should have been yet is heated up, not held.
+/// If the temperature to hold is this far above the warmest that the room should have been since its reading changed,
+/// the room counts as being heated up, and not as being held.
 const RAISED_K: f64 = 0.45;
 
 impl Regulator {
+    /// Turns an order for heat into the computer's power and the element's state, and writes them to `decision`.
     pub(super) fn supply(
         &mut self,
         inputs: &Inputs<'_>,
@@ -63,8 +65,8 @@ impl Regulator {
         let share =
             if element_is_allowed { (order.with_element_w - alone_w) / (both_w - alone_w) } else { 0.0 };
         let element_is_due = self.element.is_due(share, inputs) && element_is_allowed;
-        // An element that was shed goes on asking during its rest, or those before it in the list would take its
-        // place.
+        // An element that was shed for the house's limit goes on asking during its rest. Otherwise the elements before
+        // it in the `shed` list would take its place.
         self.element_waits = inputs.house_is_full && (element_is_due || (self.element_waits && share > 0.0));
         decision.element_waits = self.element_waits;
 
@@ -120,7 +122,7 @@ impl Regulator {
         }
     }
 
-    /// Whether there is less heat until the reading moves.
+    /// Whether to test the sensor, by giving less heat until its reading moves.
     pub(super) fn tests_sensor(&self, order: &HeatOrder) -> bool {
         let room = self.reckoning.as_ref();
         let is_held = match room {
@@ -135,8 +137,8 @@ impl Regulator {
         is_held && !self.is_simulated() && self.plausibility.wants_test(room)
     }
 
-    /// Holds heat back while the reading stays the same: what could overheat a room, and half of it as a test. Returns
-    /// whether the element must go off at once.
+    /// Holds heat back while the reading stays the same: all that could overheat a room, and during a test of the
+    /// sensor at least half of the usual heat. Returns whether the element must go off at once.
     fn doubt_sensor(&self, both_w: f64, reserve_k: f64, order: &mut HeatOrder) -> bool {
         if self.is_simulated() {
             return false;

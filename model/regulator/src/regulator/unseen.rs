@@ -1,4 +1,5 @@
-//! Follows a room where its sensor does not: between two changes of the reading, and without any.
+//! Estimates a room's temperature where its sensor shows nothing: between two changes of the reading, and while there
+//! is no reading at all.
 
 use super::demand::FROST_MARGIN_K;
 use super::{Regulator, TIME_CONSTANT_S};
@@ -77,8 +78,9 @@ impl Regulator {
         self.reckoning.zip(target_c).map_or(0.0, |(room, target_c)| room.reserve_k(target_c))
     }
 
-    /// A fall of the reading calls for much heat. A slow sensor has not shown how fast the air follows that, and a
-    /// coarse one takes days to show how little heat the room needs.
+    /// Returns `room` with more cautious values after its reading has changed by `change_k`. A fall of the reading
+    /// calls for much heat. A slow sensor has not shown how fast the air follows that heat, and a coarse one takes
+    /// days to show how little heat the room needs.
     fn warier_after(&self, change_k: f64, outdoor_c: Option<f64>, mut room: HeatStore) -> HeatStore {
         let is_young = self.balance.is_young();
         let has_fallen = change_k < -FALL_K;
@@ -100,7 +102,8 @@ impl Regulator {
         self.plausibility.step_k() / 2.0 + if is_reckoned { SLOW_HIDES_K } else { QUICK_HIDES_K }
     }
 
-    /// The room by what is certain. The estimator's best guess may be far off, and the assumption from the power too.
+    /// Returns a cautious model of the room, from what is certain. The estimator's best guess may be far off, and so
+    /// may an assumption from the radiator's power.
     pub(super) fn wary_room(&self, temperature_c: f64, outdoor_c: Option<f64>) -> HeatStore {
         let by_heat = self.balance.mean_w().unwrap_or(0.0) / USUAL_ABOVE_K;
         // After a day that needed no heat, the balance says that the room loses nothing, and so could take none.
@@ -127,7 +130,8 @@ impl Regulator {
         HeatStore { temperature_c, capacity_j_per_k, loss_w_per_k, holding_w, air_k_per_w, lift_k: 0.0 }
     }
 
-    /// Whether the room is near frost, as read or reckoned. If neither is possible, it may be after a day.
+    /// Whether the room is near frost, as read or reckoned. If neither is possible, the room counts as near frost
+    /// unless a reading was believed within the last day.
     pub fn may_freeze(&self) -> bool {
         let is_long_unseen = self.plausibility.last_believed().is_none_or(|(_, age_s)| age_s > 86_400.0);
         self.tank.is_none() && self.unseen_c.map_or(is_long_unseen, |c| c < FROST_C + FROST_MARGIN_K + 1.0)

@@ -11,7 +11,7 @@ const RANGES_PER_RULE: usize = 7;
 /// The program with which a person changes the rules.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Frontend {
-    /// A rule that denies a port goes before a later one that allows it.
+    /// `has_denials` matters, because a rule that denies a port wins over a later one that allows it.
     Ufw {
         has_denials: bool,
     },
@@ -84,7 +84,8 @@ impl Frontend {
         }))
     }
 
-    /// No advice loads a file of rules again, since that would remove those of the container engine.
+    /// Wraps a command in a sentence of advice. No advice loads a file of rules again, since that would remove the
+    /// rules of the container engine.
     fn advice(&self, command: String) -> String {
         match self {
             Self::Ufw { has_denials: false } => format!("run `{command}`"),

@@ -113,7 +113,7 @@ impl Condition {
         if is_negated { Self::Not(Box::new(self)) } else { self }
     }
 
-    /// A client's own port is unknown, but it is a high one.
+    /// The condition for a rule on source ports. A client's own port is unknown, but it is a high one.
     pub(super) fn from_ports(ranges: &[RangeInclusive<u16>]) -> Self {
         if ranges.iter().all(|range| *range.end() < 32768) { Self::FromServerPort } else { Self::Unknown }
     }
@@ -122,6 +122,7 @@ impl Condition {
         matches!(self, Self::Ports(_) | Self::PortTuples(_))
     }
 
+    /// Whether the condition restricts who may connect, by address, source port or outside interface.
     fn chooses_clients(&self) -> bool {
         match self {
             Self::Sources(_) | Self::FromServerPort => true,
@@ -198,6 +199,7 @@ impl Rule {
 }
 
 impl Table {
+    /// Returns the frontend of the first base chain at `hook` that is certain to drop this connection.
     pub(super) fn closed_by(&self, hook: Hook, arrival: &Arrival<'_>) -> Option<&Frontend> {
         let closes = |base: &&BaseChain| match self.fate(&base.name, hook, arrival) {
             Fate::Dropped => true,
@@ -236,6 +238,7 @@ impl Table {
         best.max(Fate::Returned)
     }
 
+    /// Whether any rule may masquerade this connection. Rules that need a mark don't count.
     pub(super) fn masquerades(&self, arrival: &Arrival<'_>) -> bool {
         let may_hold = |condition: &Condition| match condition {
             Condition::Marked => false,

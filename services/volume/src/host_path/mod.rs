@@ -241,8 +241,8 @@ impl Folder {
         Ok(())
     }
 
-    /// Unmounts the folder; lazily if a person's shell is in it, for the service has ended. `force` does not wait for a
-    /// file system that hangs.
+    /// Unmounts the folder. If it is busy, as when a person's shell is in it, it is unmounted lazily, since the
+    /// service has ended. `force` does not wait for a file system that hangs.
     pub async fn detach(&self, force: bool) -> Result<(), FolderError> {
         let mountpoint = self.mountpoint();
         let current_mount = || {

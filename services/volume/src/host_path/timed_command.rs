@@ -32,7 +32,7 @@ pub(super) async fn run(what: &str, script: &str, args: &[&Path]) -> Result<Vec<
     run_within(TIMEOUT, what, script, args).await
 }
 
-/// A child that hangs in the kernel survives its SIGKILL; nothing waits for it.
+/// Like [`run`], with this time limit. A child that hangs in the kernel survives its SIGKILL; nothing waits for it.
 pub(super) async fn run_within(
     timeout: Duration,
     what: &str,

@@ -56,6 +56,7 @@ impl Bitmap {
         &self.bytes
     }
 
+    /// Returns the extents whose bits are set.
     pub fn set_extents(&self) -> BTreeSet<u64> {
         (0..self.extents)
             .filter(|e| self.bytes.get((e / 8) as usize).is_some_and(|b| b & (1 << (e % 8)) != 0))

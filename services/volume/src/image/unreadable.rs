@@ -94,6 +94,7 @@ impl Image {
         self.platter.read(&self.file, 0, SLOT_BYTES, |_| ())
     }
 
+    /// Whether an error concerns only a part of the disk: it comes from the kernel, and the header is still readable.
     fn is_bad_sector(&self, error: &io::Error) -> bool {
         error.raw_os_error().is_some() && self.read_header_again().is_ok()
     }
@@ -137,6 +138,7 @@ impl Image {
         }
     }
 
+    /// Reads an extent block by block, and remembers the blocks that fail. Known bad blocks are not tried again.
     fn read_blocks(&self, extent: u64) -> ReadableExtent {
         let (changes, mut missing) = {
             let lost = self.lost.lock();

@@ -87,6 +87,7 @@ pub struct SnapshotView {
     pub lost: Option<String>,
 }
 
+/// Where a snapshot's data is read from.
 #[derive(Debug)]
 enum Bytes {
     /// A reflink or a copy of the whole image.
@@ -219,6 +220,7 @@ impl Snapshot {
         self.file().map_or(Ok(()), |file| file.set_len(0))
     }
 
+    /// Empties the file of a snapshot that was given up, and stores the reason. After a failure the next call retries.
     fn free_space(&self, why: &str) {
         if self.is_space_freed.swap(true, Ordering::Relaxed) {
             return;
@@ -280,8 +282,10 @@ impl Snapshot {
 /// The snapshots of one image.
 #[derive(Debug, Default)]
 pub struct Snapshots {
-    /// Locked while the image changes, so that a snapshot is taken between two operations.
+    /// The snapshots whose data must be kept, including those that are not committed yet. It is locked while the image
+    /// changes, so that a snapshot is taken between two operations.
     gate: Mutex<Vec<Arc<Snapshot>>>,
+    /// The snapshots that are listed: those that were committed or loaded, even if they were given up since.
     known: Mutex<BTreeMap<SnapshotName, Arc<Snapshot>>>,
 }
 

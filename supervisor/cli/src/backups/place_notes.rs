@@ -1,5 +1,5 @@
-//! What the commands for backups say about a place: that it keeps versions, that it is away on purpose, or what to do
-//! about its failure.
+//! What the commands for backups say about a place (a disk, a server or a bucket): that it keeps versions, that it is
+//! away on purpose, or what to do about its failure.
 
 use thermidor_api::{CommandError, client, request};
 use thermidor_host::paths::Paths;

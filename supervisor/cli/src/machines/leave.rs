@@ -51,7 +51,7 @@ pub fn leave(paths: &Paths, radiator: Option<RadiatorName>, yes: bool) -> Result
     Ok(())
 }
 
-/// Returns the error to show if this machine's home refuses it.
+/// Returns the error to show if the home refuses this machine.
 fn refused_by_home(paths: &Paths) -> Option<CommandError> {
     match client::call(paths, request::Status) {
         Ok(home) => home.refused.as_deref().map(refusal::error),

@@ -54,7 +54,7 @@ pub enum Call {
         service: ServiceName,
         epoch: u64,
     },
-    /// This epoch and older ones can't go on here: they end on the page, and the service is killed.
+    /// This epoch and older ones can't go on here: they are ended on the lease page, and the service is killed.
     GiveUp {
         service: ServiceName,
         epoch: u64,

@@ -20,7 +20,8 @@ use thermidor_volume::image::delete::{RemovalError, release};
 /// The prefix of the folders of earlier memberships. No volume has such a name.
 const PREFIX: &str = "former.";
 
-/// The names in the data folder that belong to one membership, with or without an extension. The identity goes last.
+/// The names in the data folder that belong to one membership, with or without an extension. They are moved in this
+/// order, the identity last.
 const MEMBERSHIP_FILES: [&str; 16] = [
     "members",
     "found",

@@ -123,6 +123,8 @@ pub fn finish(paths: &Paths) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Sets the earlier membership aside, and moves the prepared files into the data folder. The caller must hold the
+/// membership lock exclusively.
 fn exchange(paths: &Paths) -> anyhow::Result<()> {
     let prepared = prepared_dir(paths);
     let arriving = arriving_dir(paths);

@@ -1,5 +1,6 @@
-//! The switcher's unit, which restarts it, also after a power cut. The daemon can't be relied on for that: it may be
-//! the version on trial, and not start at all.
+//! The systemd unit of the switcher, the process that switches this machine to a staged program. The unit restarts the
+//! switcher, also after a power cut. The daemon can't be relied on for that: it may be the version on trial, and not
+//! start at all.
 
 use super::record;
 use std::os::unix::fs::symlink;

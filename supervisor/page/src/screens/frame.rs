@@ -19,6 +19,7 @@ pub const ASSETS: [(&str, &str, &str); 3] = [
     ("/icon.svg", "image/svg+xml", include_str!("../../assets/icon.svg")),
 ];
 
+/// The URLs of the assets. Each has a hash of its content, so that a browser does not use an older one from its cache.
 static ASSET_URLS: LazyLock<[String; 3]> = LazyLock::new(|| {
     ASSETS.map(|(path, _, text)| format!("{path}?{}", &blake3::hash(text.as_bytes()).to_hex()[..8]))
 });
@@ -108,7 +109,8 @@ pub(super) fn header(view: &HomeView, section: Word, site: Option<&SiteFacts>, l
     }
 }
 
-/// The script shows this in place of the first sentence, and keeps it for when the page is opened without contact.
+/// Renders the hidden notice that the home does not answer. The script shows it in place of the headline, and keeps it
+/// for when the page is opened without contact.
 fn lost_contact(view: &HomeView, site: &SiteFacts, locale: &Locale) -> Html {
     let expected = view
         .status

@@ -1,4 +1,4 @@
-//! The first sentence, and each problem with its remedy.
+//! Renders the headline that sums up the home's state, and a card for each problem with its remedy.
 
 use super::locale::{Language, Locale};
 use super::restores::waiting_text;
@@ -83,7 +83,7 @@ pub(super) fn headline(scene: &Scene<'_>) -> Html {
     }
 }
 
-/// Which plug may be pulled, and whether a tie-breaker protects the home.
+/// Renders the card that says which radiators may be switched off, and whether a tie-breaker protects the home.
 pub(super) fn plugs(scene: &Scene<'_>) -> Html {
     let say = |word, names: &[String]| {
         scene.locale.fill(word, &[&Vec::from_iter(names.iter().map(|name| scene.title(name))).join(", ")])

@@ -14,7 +14,8 @@ use thermidor_model::spec::{ComfortSpan, ComfortSpec};
 /// The hours that a new period starts with, as minutes of the day.
 pub const NEW_PERIOD_HOURS: (u16, u16) = (22 * 60, 6 * 60);
 
-/// A temperature that an admin has set outside the family's range does not keep the form from being sent.
+/// Renders the input for a temperature. For all but admins it is limited to the family's range, widened to the present
+/// value, so that a temperature that an admin has set outside the range does not keep the form from being sent.
 fn degrees_field(view: &HomeView, name: &str, celsius: Option<f64>, is_required: bool) -> Html {
     let (lowest, highest) = view.settings.family_range_c;
     let is_limited = !view.viewer.has(Right::Manage);

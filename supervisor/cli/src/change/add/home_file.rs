@@ -138,6 +138,7 @@ impl<'a> HomeFile<'a> {
     }
 }
 
+/// Returns the first login whose password was generated, with that password.
 fn drawn<'s>(secrets: &[(&'s FirstLogin, &'s Password)]) -> Option<(&'s FirstLogin, &'s String)> {
     secrets.iter().find_map(|&(login, password)| match password {
         Password::Drawn(drawn) => Some((login, drawn)),

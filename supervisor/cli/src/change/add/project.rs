@@ -70,7 +70,8 @@ pub fn add(paths: &Paths, given: &Path, args: &AddArgs) -> Result<(), CommandErr
         keys.extend(kept_environment(&name, &project.compose_text()?, &state));
     }
 
-    // Only a plan knows how much data will arrive, and the volume has to hold that.
+    // Only a plan knows how much data will arrive, and the volume has to hold that. So the entry is planned twice:
+    // first with the default size, then with room for twice the data if that is more.
     let status = client::call(paths, request::Status)?;
     let entry_for = |wanted_gib| {
         let size = with_comment(
@@ -85,6 +86,7 @@ pub fn add(paths: &Paths, given: &Path, args: &AddArgs) -> Result<(), CommandErr
         }
         lines
     };
+
     let trial = with_app(file, &text, entry_for(SIZE_GIB))?;
     let (spec, _) = apply::validate(file, &trial)
         .map_err(|e| e.with_hint("`--with 'KEY: VALUE'` adds a line to the app's entry in home.yaml"))?;

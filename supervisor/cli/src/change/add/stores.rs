@@ -54,6 +54,7 @@ impl Stores {
         Ok(all.into_values().filter(fits).collect())
     }
 
+    /// Returns the entry from the first store that has it. An error suggests a recipe or an app with a similar name.
     pub fn entry(&self, id: &str) -> Result<StoreEntry, CommandError> {
         let recipes = Recipe::value_variants().iter().filter_map(ValueEnum::to_possible_value);
         let mut known = Vec::from_iter(recipes.map(|it| it.get_name().to_owned()));

@@ -1,5 +1,6 @@
-//! Remembers which version of each file on this machine the home last had too. That tells a file that is merely out of
-//! date from one that a person has edited. It keeps only hashes, because the files have passwords.
+//! Remembers, for each file on this machine, the last version that it had in common with the home. That distinguishes
+//! a file that is merely out of date from one that a person has edited. Only hashes are kept, because the files have
+//! passwords.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -30,6 +31,7 @@ pub fn hash(bytes: impl AsRef<[u8]>) -> String {
     blake3::hash(bytes.as_ref()).to_hex()[..32].to_owned()
 }
 
+/// Replaces each line by its hash, so that texts can be merged line by line without storing them.
 pub fn line_hashes(text: &str) -> String {
     text.lines().map(|line| hash(line) + "\n").collect()
 }
@@ -50,7 +52,7 @@ fn migrated_texts(paths: &Paths, state: &State) -> BTreeMap<PathBuf, String> {
 }
 
 impl CommonVersions {
-    /// Without a usable record every file that differs counts as a clash, which loses nothing.
+    /// Loads the record. Without a usable one every file that differs counts as a clash, which loses nothing.
     pub fn load(paths: &Paths, state: &State) -> Self {
         let home = hash(format!("{}{}", state.generation, state.authority_pem));
         match read::<Self>(paths, RECORD_FILE) {

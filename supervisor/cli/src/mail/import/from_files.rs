@@ -34,8 +34,8 @@ pub(super) fn import(
     let files = survey(from).map_err(|e| CommandError::new(e.to_string()))?;
     let _lock = lock(from)?;
     let request_access = |again: bool| imports.ask(Access { account: imports.account.clone(), again });
-    // This refuses a wrong account at once. The access is requested later, or it would run out while a large export is
-    // counted.
+    // Asking for the address refuses a wrong account at once. The access is requested later, or it would run out while
+    // a large export is counted.
     imports.ask(Address { account: imports.account.clone() })?;
 
     eprintln!("Counting the messages in {}", from.display());
@@ -99,7 +99,8 @@ pub(super) fn import(
     Ok(())
 }
 
-/// A later import doesn't sort messages again, so this needs consent.
+/// Asks whether to import a Google Takeout whose labels are in an unknown language. This needs consent, because a
+/// later import doesn't sort the messages again.
 fn confirm_unknown_language(yes: bool) -> Result<(), CommandError> {
     eprintln!(
         "warning: the language of this Takeout is unknown, so its inbox may become an ordinary folder, and unread \
@@ -127,6 +128,7 @@ fn lock(from: &Path) -> Result<File, CommandError> {
     Ok(file)
 }
 
+/// Makes one attempt to copy all files. Returns how many messages were left out because they had been deleted.
 async fn attempt(
     files: &MailFiles,
     total: u64,
