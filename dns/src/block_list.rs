@@ -26,8 +26,8 @@ pub async fn of_domain(resolver: &Resolver, domain: &str) -> Result<Listing, Dns
     query(resolver, DOMAIN_LIST, domain, "dbltest.com").await
 }
 
-/// A list that refuses a resolver, and a router that drops answers in 127.0.0.0/8, make everything look clean. So an
-/// entry that is always listed is asked for too.
+/// Looks `entry` up in a list. A list that refuses a resolver, and a router that drops answers in 127.0.0.0/8, make
+/// everything look clean. So the test entry `always_listed` is looked up first.
 async fn query(
     resolver: &Resolver,
     list: &str,

@@ -1,4 +1,4 @@
-//! The first line of a mail server. No message is sent.
+//! Reads the greeting (the first line) of an SMTP server, to check that it can be reached. No message is sent.
 
 use crate::error::{printable, with_timeout};
 use crate::{DnsError, Kind, Resolver};

@@ -1,8 +1,9 @@
 //! Reading and writing the DNS, and asking how the internet sees the home.
 //!
 //! [`Resolver`] looks records up, and [`Writer`] changes them at a provider. [`router`] keeps port forwards, and
-//! [`public_address`], [`block_list`] and [`greeting`] check the home's line. Names are in lower case and have no
-//! final dot. A value is written as in a zone file, but a text is whole and has no quotes.
+//! [`public_address`], [`block_list`] and [`greeting`] check the home's internet connection. Names are in lower case
+//! and have no final dot. A record's value is written as in a zone file, except that a TXT value is one string without
+//! quotes.
 //!
 //! ```no_run
 //! use thermidor_dns::{DnsError, Kind, Resolver};

@@ -6,7 +6,8 @@ use std::net::{IpAddr, SocketAddr};
 
 const PAGE_V4: &str = "https://api.ipify.org/";
 const PAGE_V6: &str = "https://api6.ipify.org/";
-/// Only this server answers that name, so a provider that diverts port 53 can't give its own address instead.
+/// The name server that answers a query for [`MIRROR_NAME`] with the client's address. Only this server answers that
+/// name, so an internet provider that diverts port 53 can't give its own address instead.
 const MIRROR_SERVER: &str = "resolver1.opendns.com";
 
 const MIRROR_NAME: &str = "myip.opendns.com";

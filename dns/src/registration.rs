@@ -5,7 +5,7 @@ use serde_json::Value;
 
 const REGISTRIES: &str = "https://data.iana.org/rdap/dns.json";
 
-/// The dates of a domain, counted from 1970. Not every registry publishes both.
+/// The dates of a domain, in Unix milliseconds. Not every registry publishes both.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Registration {
     pub registered_ms: Option<u64>,

@@ -16,7 +16,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 const RESEND_INTERVAL: Duration = Duration::from_secs(1);
 
 const ALIASES_MAX: usize = 8;
+/// The most servers that are taken from resolv.conf, or tried in search of one name server of a zone.
 const SERVERS_MAX: usize = 3;
+/// The most name servers of a zone that `at_each_source` tries.
 const SOURCES_MAX: usize = 8;
 
 #[derive(Debug, Clone)]
@@ -66,8 +68,9 @@ impl Resolver {
         Ok(SocketAddr::new(self.address(host).await?, port))
     }
 
-    /// A resolver that first asks a name server of this name's zone. It sees a record as soon as it is written, and as
-    /// the internet does, whatever the home's router answers. If none can be reached, it is this resolver.
+    /// Returns a resolver that first asks a name server of this name's zone, the name's *source*. That server shows a
+    /// record as soon as it is written, and as the internet sees it, whatever the home's router answers. Returns a
+    /// copy of `self` if no such server can be reached, or if a person has chosen this resolver.
     pub async fn at_source(&self, name: &str) -> Self {
         let mut direct = self.clone();
         if !self.is_chosen {
@@ -86,8 +89,8 @@ impl Resolver {
         None
     }
 
-    /// One resolver for each name server of a zone that can be reached, since they may get a change at different
-    /// times. Without any, or if a person has named this resolver, it is only this one.
+    /// Returns one resolver for each name server of a zone that can be reached, since they may get a change at
+    /// different times. Returns only a copy of `self` if there is none, or if a person has chosen this resolver.
     pub async fn at_each_source(&self, zone: &str) -> Result<Vec<Self>, DnsError> {
         let hosts = if self.is_chosen { Vec::new() } else { self.values(zone, Kind::NS).await? };
         let mut all = Vec::new();
@@ -196,7 +199,8 @@ impl Resolver {
     }
 }
 
-/// Why a response is of no use, if it is not. A failure must never look like a name without records.
+/// Returns why a response is useless, or `None` if it can be used. A failure must never look like a name without
+/// records.
 fn rejection_reason(response: &Message) -> Option<String> {
     let head = &response.metadata;
     match head.response_code {

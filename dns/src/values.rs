@@ -1,4 +1,5 @@
-//! The values of records as text, from and to the types of the libraries.
+//! Converts the values of records between text and the types of `hickory_proto` (lookups) and `dns_update`
+//! (providers).
 
 use crate::DnsError;
 use dns_update::{CAARecord, DnsRecord, KeyValue, MXRecord, SRVRecord};
@@ -33,7 +34,7 @@ pub(crate) fn of_answer(data: &RData) -> String {
     }
 }
 
-/// Some providers list a target as a zone file may have it: `@`, or one label.
+/// Returns the full name of a record's target. Some providers list a target relative to the zone: `@`, or one label.
 fn in_zone(zone: &str, name: &str) -> String {
     match name {
         "@" => normalized(zone),
@@ -42,7 +43,7 @@ fn in_zone(zone: &str, name: &str) -> String {
     }
 }
 
-/// Some providers list a text as it was entered, which may be in quoted chunks.
+/// Returns a TXT value as one string. Some providers list it as it was entered, which may be in quoted chunks.
 fn unquoted(text: &str) -> String {
     match text.strip_circumfix('"', '"') {
         Some(chunks) => chunks.replace("\" \"", "").replace("\"\"", ""),

@@ -1,4 +1,7 @@
-//! Reads and changes records at a provider, value by value: what is not named stays. Each change is read back.
+//! Reads and changes records at a DNS provider, through the `dns_update` library. A change names the values to add and
+//! to remove; all others stay. Each change is read back.
+//!
+//! Values are *listed* by the provider's API, and *published* by the zone's name servers.
 
 use crate::providers::{self, SECRET_KEYS};
 use crate::quirks;
@@ -41,8 +44,8 @@ impl Writer {
         Ok(Self { provider: provider.to_owned(), client, secrets, resolver: resolver.clone() })
     }
 
-    /// The values at exactly this name: no alias and no wildcard is followed, unless a name server does the latter.
-    /// What the library misreads at this provider comes from the zone's name servers.
+    /// Returns the values at exactly this name. No alias is followed, and no wildcard unless the provider is a plain
+    /// name server. Where the library misreads this provider, the values come from the zone's name servers.
     pub async fn values(&self, zone: &str, name: &str, kind: Kind) -> Result<Vec<String>, DnsError> {
         let set = (zone, name, kind);
         if quirks::shifts_fields(&self.provider, kind) {
@@ -88,8 +91,8 @@ impl Writer {
         .await
     }
 
-    /// Fails if the name servers publish these records with a TTL above `ttl_max_s`. That of addresses is first
-    /// lowered to `ttl_s`, if the provider allows it. Records that are not published yet pass.
+    /// Fails if the name servers publish these records with a TTL above `ttl_max_s`. The TTL of address records is
+    /// first lowered to `ttl_s`, if the provider allows it. Records that are not published yet pass.
     pub async fn limit_ttl(&self, set: RecordSet<'_>, ttl_s: u32, ttl_max_s: u32) -> Result<(), DnsError> {
         let (zone, name, kind) = set;
         let source = self.resolver.at_source(zone).await;
@@ -179,8 +182,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Where [`quirks::shifts_fields`] holds, a set is replaced in one request, and all but its hosts can be read
-    /// back.
+    /// Changes SRV records at a provider whose listing the library misreads (see [`quirks::shifts_fields`]). The set
+    /// is replaced in one request. Only the records' numbers can be read back, not their hosts.
     async fn change_shifted(
         &self,
         set: RecordSet<'_>,
@@ -233,6 +236,7 @@ impl Writer {
         }
     }
 
+    /// Whether the library may find no records at this name although there are some.
     fn may_miss(&self, (zone, name, _): RecordSet<'_>) -> bool {
         name == zone && quirks::may_miss_apex(&self.provider)
     }

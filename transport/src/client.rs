@@ -28,7 +28,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How long the address that worked last has to itself. If it is dead now, it costs no more than this.
 const HEAD_START: Duration = Duration::from_millis(500);
 
-/// For each list of addresses that this process has dialled, the one that worked last. Only people add such lists.
+/// For each list of addresses that this process has dialled, the index of the one that worked last. Nothing is
+/// removed, but only people add such lists.
 static LAST_WORKING: Mutex<BTreeMap<Vec<String>, usize>> = Mutex::new(BTreeMap::new());
 
 /// Why an address failed.

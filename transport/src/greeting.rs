@@ -92,6 +92,7 @@ pub(super) async fn read_greeting(io: &mut (impl AsyncRead + Unpin)) -> io::Resu
     })
 }
 
+/// Reads one message that [`framed`] has encoded, and returns its JSON. Fails if it exceeds [`GREETING_MAX`].
 pub async fn read_text(io: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
     let length = io.read_u16().await? as usize;
     if length > GREETING_MAX {

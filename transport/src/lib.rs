@@ -2,6 +2,9 @@
 //! its transport key. The other side checks the key against the pinned one and reads the generation; nothing else in
 //! the certificate counts. A vault starts with a [`Welcome`] or a refusal in text, before HTTP.
 //!
+//! A home's *generation* is raised by each `rescue` or `recover`. A *vault* is the service that keeps friends'
+//! backups.
+//!
 //! [`dial_vault`] is the caller's side, and [`Acceptor`] the vault's. [`Forwarder`] gives restic a local port that
 //! leads to a vault, and [`Uplink`] limits what is sent.
 //!

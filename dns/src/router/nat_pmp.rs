@@ -18,9 +18,11 @@ pub(super) struct Greeting {
     pub age: Duration,
 }
 
+/// Asks the router for its outer (external) address.
 pub(super) async fn greet(contact: RouterContact) -> Result<Greeting, DnsError> {
     let (result, rest) = exchange(contact, &[0, 0]).await?;
     let outer = match (result, rest.as_slice()) {
+        // The result code is followed by the age of the table and the address, four bytes each.
         (0, &[_, _, _, _, a, b, c, d]) => Some(Ipv4Addr::new(a, b, c, d)).filter(|ip| !ip.is_unspecified()),
         (0, _) => return Err(malformed()),
         (NETWORK_FAILURE, _) => None,
@@ -49,6 +51,7 @@ pub(super) async fn remove(contact: RouterContact, forward: Forward) -> Result<(
 
 /// Returns the outer port and the lease.
 async fn map(contact: RouterContact, forward: Forward, lease_s: u32) -> Result<(u16, u32), DnsError> {
+    // The header has the version, the opcode, and two reserved bytes.
     let head = [0, if forward.udp { 1 } else { 2 }, 0, 0];
     let inner = forward.inner.to_be_bytes();
     let outer = forward.outer.to_be_bytes();
@@ -56,6 +59,7 @@ async fn map(contact: RouterContact, forward: Forward, lease_s: u32) -> Result<(
         exchange(contact, &[&head[..], &inner, &outer, &lease_s.to_be_bytes()].concat()).await?;
 
     match (result, rest.as_slice()) {
+        // The result code is followed by the age of the table, the inner port, the outer port and the lease.
         (0, &[_, _, _, _, i, j, o, p, a, b, c, d]) if [i, j] == inner => {
             Ok((u16::from_be_bytes([o, p]), u32::from_be_bytes([a, b, c, d])))
         }

@@ -310,7 +310,7 @@ fn spread(node: &Node, path: &str, findings: &mut Findings) -> Option<Vec<HomeNa
     let least = FRIENDS.start();
     let most = FRIENDS.end();
 
-    // A backup that has begun may lose a friend.
+    // A spread backup that has begun can do with one friend fewer, so that number is accepted too.
     if !(least - 1..=*most).contains(&count) {
         let help = if count < *least {
             "with fewer friends full copies are safer: write `to:` instead"

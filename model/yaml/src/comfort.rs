@@ -11,7 +11,7 @@ use thermidor_model::{Problem, ProblemCode};
 /// The allowed targets of a room, from frost protection to a hot bathroom.
 const ROOM_C: RangeInclusive<f64> = 5.0..=ROOM_MAX_C;
 
-/// The allowed targets of a tank. Released versions took all of these, although heat stops below the highest.
+/// The allowed targets of a tank. Those above [`HELD_MAX_C`] only get a notice, because released versions took them.
 const WATER_C: RangeInclusive<f64> = 20.0..=75.0;
 
 /// The highest temperature that a tank can hold without reaching the limit at which all heat stops.

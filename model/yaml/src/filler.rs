@@ -1,4 +1,5 @@
-//! `filler:`, the work that is done for its heat, in its order.
+//! Reads `filler:`, the ordered list of work that runs only for its heat. An entry is an elastic service, BOINC, an
+//! image, or `load` (plain CPU load).
 
 use super::diagnostics::{Findings, Place};
 use super::environment;

@@ -77,6 +77,7 @@ fn one_port(line: &str, place: Place, path: &str, findings: &mut Findings) -> Op
     }
 }
 
+/// Takes the keys of Compose's long form that a service can't use: `host_ip` is refused, and the others are ignored.
 fn take_unused(fields: &mut Fields<'_>, findings: &mut Findings) {
     if let Some((key, _)) = fields.take_entry("host_ip") {
         findings

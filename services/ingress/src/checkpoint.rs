@@ -1,4 +1,5 @@
-//! What each chunk of a session must pass before it is sent: the lease, and for an app's replies the hold.
+//! The checks that each chunk of a session must pass before it is sent. The session's lease must be held, and an app's
+//! reply must wait until the app's earlier writes are on the replicas (see [`ReplyHold`]).
 
 use super::reply_hold::ReplyHold;
 use super::session_registry::{Leases, SessionGuard};
@@ -60,7 +61,7 @@ impl<'a> Checkpoint<'a> {
     async fn hold_reply(self, length: usize, source: Option<&TcpStream>) -> io::Result<()> {
         match self.role {
             Role::Replies(hold) if hold.holds(length) => {
-                // A round on a paused volume would hang, and keep this process from ending.
+                // Writing back a paused volume would hang, and keep this process from ending.
                 self.wait_until_open().await?;
                 hold.wait(source).await.map_err(|e| io::Error::new(CUT, e))
             }

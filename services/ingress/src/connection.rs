@@ -1,4 +1,5 @@
-//! One client's connection: reach the service, park while that is impossible, then copy data.
+//! Serves one client's connection: reaches the service, and then copies data both ways. While the service can't be
+//! reached the client is *parked*: its connection stays open, and nothing is read from it or sent to it.
 
 use super::checkpoint::Checkpoint;
 use super::copy::{SessionEnd, copy_both_ways, read_chunk, splice_both_ways};
@@ -191,6 +192,7 @@ pub(super) async fn park(
     let mut table = shared.table.clone();
     let gate = shared.gates.at(published);
     let mut opened = gate.opened.subscribe();
+    // This is the gate's permit, while this connection is the one that retries for its port.
     let mut turn = None;
 
     let parked = Instant::now();
@@ -198,6 +200,7 @@ pub(super) async fn park(
     let backoff = BACKOFF.up_to(slowness::stretched(BACKOFF.max));
     let mut delay = backoff.first;
 
+    // Each round makes one attempt, and then waits for a reason to make another.
     for attempt in 0.. {
         let routes = table.borrow_and_update().clone();
         let mut way_changed = table.clone();
@@ -239,6 +242,8 @@ pub(super) async fn park(
         if matches!(refused, Some(ConnectError::Paused)) {
             *gate.last_pause.lock() = Some(Instant::now());
         }
+
+        // The time limit begins anew whenever an attempt at this port finds a lease paused.
         let counted_from = gate.last_pause.lock().map_or(parked, |paused| paused.max(parked));
         let remaining = park_max.saturating_sub(counted_from.elapsed());
 
@@ -370,7 +375,8 @@ async fn connect(
     Ok(Connected { upstream, greeting, session })
 }
 
-/// A greeting waits like a reply, since it may tell of what other clients have written.
+/// Holds a greeting back like any reply, until the service's earlier writes are on the replicas. It may tell of what
+/// other clients have written.
 async fn hold_greeting(shared: &Shared, session: &SessionGuard, greeting: &[u8]) -> Result<(), ConnectError> {
     let hold = ReplyHold::of(shared, session.lease());
     let [_, replies] = Checkpoint::both_ways(session, &shared.leases, hold.as_ref());

@@ -163,7 +163,8 @@ pub struct IngressStatus {
     pub listening_udp: Vec<SocketAddr>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub failed_udp: BTreeMap<SocketAddr, String>,
-    /// Apps that see the radiator's address in place of a client's, because they did not answer that.
+    /// Apps that see the radiator's address in place of a client's, because they did not answer a connection from the
+    /// client's own address.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub clients_unseen: BTreeSet<ServiceName>,
     /// How many clients of the floating address's holder this ingress would reset if it got the address.

@@ -29,8 +29,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 const BACKLOG: i32 = 1024;
 /// The delay after a failed accept, as when no file descriptors are left.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
-/// For how many ports at a time the program in the way is looked up: that reads every process, and a range has
-/// hundreds.
+/// For how many occupied ports at a time the occupying program is looked up. A lookup reads every process, and a
+/// published range may have hundreds of ports.
 const HOLDERS_MAX: usize = 16;
 
 /// A port to listen on.
@@ -159,7 +159,8 @@ impl Listeners {
         })
     }
 
-    /// Has the kernel ignore new connections to the address that is given for a port, and to no other one.
+    /// Has the kernel ignore new connections to the address that `address_for` returns for each published port.
+    /// Connections to all other addresses are let in.
     pub fn hold_back(&mut self, address_for: impl Fn(u16) -> Option<IpAddr>) {
         let mut held_back = BTreeMap::new();
         for (at, listener) in self.published() {

@@ -26,10 +26,13 @@ pub(crate) struct Shared {
     pub leases: Leases,
     pub registry: SessionRegistry,
     pub table: watch::Receiver<Arc<Routes>>,
+    /// Write each volume back for the replies that wait for it.
     pub barriers: Arc<WriteBarriers>,
     pub threads: Arc<SessionThreads>,
+    /// Let only one of the parked connections at each port retry.
     pub gates: Arc<Gates>,
     pub pipes: Arc<SplicePipes>,
+    /// Connects to containers from their clients' own addresses.
     pub sources: Arc<ClientSources>,
     pub udp: Arc<UdpRelay>,
     pub clients: Arc<OpenClients>,

@@ -1,4 +1,5 @@
-//! An app: each of its parts as Compose would create it, on folders of the app's one volume.
+//! Turns an app's declaration into an [`AppPlan`]. Each part (a service of its Compose file) gets a container as
+//! Compose would create it, which mounts folders of the app's one volume.
 
 use super::compose::{built, reach, revealed, revealed_all};
 use super::{RecipeError, ResolveInputs, VolumePlace};
@@ -31,7 +32,8 @@ pub fn resolve(
     let mut on_demand = BTreeMap::new();
     for (name, part) in app.parts.iter().chain(&app.on_demand) {
         let is_active = app.parts.contains_key(name);
-        // A command must not migrate the data with a newer version than the app runs.
+        // A part that runs only on demand takes its image from a regular part that has the same one, so that a command
+        // does not migrate the data with a newer version than the app runs.
         let owner = if is_active { name } else { app.part_with_image_of(part).unwrap_or(name) };
         let image = image(service, app, owner, app.parts.get(owner).unwrap_or(part), inputs)?;
         let agreed = version(owner, &image.name());

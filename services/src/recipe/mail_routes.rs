@@ -1,4 +1,5 @@
-//! The files for `services/mail/features/relay.sh` and `holding.sh`.
+//! Makes the files that tell the mail container which relays to send through, and whose mail to *hold*: a home keeps
+//! a friend's mail while the friend is offline. `services/mail/features/relay.sh` and `holding.sh` read the files.
 
 use ring::digest::{SHA256, digest};
 use std::collections::{BTreeMap, BTreeSet};
@@ -101,6 +102,7 @@ impl MailRoutes<'_> {
     /// friend's other domains is put off, never refused.
     fn add_holding_for_friends(&self, files: &mut RouteFiles) -> BTreeSet<String> {
         let holding = &self.records.holding;
+        // Each domain maps to the friend for whom it is held, or to `None` while it is not accepted.
         let mut domains: BTreeMap<&str, Option<&HomeName>> = BTreeMap::new();
         for (friend, held) in &holding.holds_for {
             let HoldOrder { hostname, mailbox, piece_bytes, recipients, .. } = &held.order;
@@ -157,6 +159,7 @@ fn public_key(keys: &str) -> Option<&str> {
     keys.lines().find_map(|line| line.strip_prefix("# public key: "))
 }
 
+/// The name of a home's mailbox at the friend who holds its mail.
 fn mailbox(public_key: &str) -> String {
     blake3::hash(public_key.as_bytes()).to_hex()[..32].to_owned()
 }

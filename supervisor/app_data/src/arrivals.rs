@@ -1,5 +1,8 @@
-//! Decides how each content of an app gets into its volume, from what is at its origin and from what was decided before,
-//! and packs those that travel with `apply`.
+//! Decides the [`Arrival`] of each *content* of an app: how a file or folder that the app mounts gets into its volume.
+//! That depends on what is at the content's *origin* on this machine, and on what was decided before.
+//!
+//! A content *travels* if it is packed into the archive that `apply` sends. Other contents are copied once, or begin
+//! empty. A content is *settled* once it has arrived, or the app may have run on it.
 
 use super::archive::{EntryBody, FileArchive};
 use super::live::followed::{FolderBeginning, FollowedFolder};
@@ -177,6 +180,7 @@ impl AppSurroundings<'_> {
         settled.any(|(folder, arrival)| folder != at && !travels(*arrival) && is_within(at, folder))
     }
 
+    /// Returns the content as a folder whose edits `apply` sends, if it is settled data or a writable settings file.
     fn followed(&self, found: &FoundContent, arrival: Arrival) -> Option<FollowedFolder> {
         let at = found.source.at.as_str();
         let settled = self.origins.settled;
@@ -232,7 +236,7 @@ impl AppSurroundings<'_> {
         all
     }
 
-    /// Before its first start an app waits for the project that Docker runs, or of which it has volumes.
+    /// Makes an app wait for `import` before its first start, if Docker runs its Compose project or has volumes of it.
     fn hold_for_import(&self, app: &mut AppSpec) {
         let settled = self.origins.settled;
         let project = self.origins.project;
@@ -250,7 +254,7 @@ impl AppSurroundings<'_> {
             return;
         }
 
-        // `import` does not read home.yaml.
+        // `import` does not read home.yaml, so the declaration gets paths that are resolved already.
         let folder =
             resolve(self.origins.base, &app.folder).canonicalize().map(|here| here.display().to_string());
         app.folder =
@@ -442,7 +446,8 @@ impl ArchivePacker<'_> {
         Ok(large)
     }
 
-    /// The app may have written there, so data comes only as edits. A file or settings that were forgotten may still come.
+    /// Decides for a content that began empty and is settled. The app may have written there, so data comes only as
+    /// edits. A file or a folder of settings that was forgotten may still travel.
     fn after_empty_start(&mut self, found: &FoundContent) -> anyhow::Result<Arrival> {
         let at = found.source.at.as_str();
         let was_read_only = self.surroundings.former_content(at).is_some_and(|former| former.read_only);
@@ -465,6 +470,7 @@ impl ArchivePacker<'_> {
         }
     }
 
+    /// Packs a content that has travelled before. If that fails, its former files stay in the archive, with a warning.
     fn travel_again(&mut self, found: &FoundContent, former_arrival: Arrival) -> anyhow::Result<()> {
         let former = self.surroundings.former_archive.of_source(&found.source);
         // An archive with a hash is never empty.

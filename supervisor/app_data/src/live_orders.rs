@@ -130,7 +130,7 @@ pub struct StagedChunk {
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct DatabasePlacement {
-    /// What the volume may have of the database, the anchor first.
+    /// What the volume may have of the database. The anchor, by which its engine finds a database, comes first.
     pub replaced: Vec<RawPath>,
     /// Where the uploaded entries go, the anchor last.
     pub places: Vec<RawPath>,

@@ -1,5 +1,5 @@
-//! The end of a copy: moves the files from the staging folder to their places, and never over data. The plan is recorded
-//! first, so whoever has the volume next completes it.
+//! Finishes a copy into an app's volume: moves the files from the staging folder to their places, but never over
+//! existing data. The plan is recorded first, so whoever has the volume next can complete it.
 
 use super::attributes::FileAttributes;
 use super::volume_files::{is_vacant, parent_of, read_record, records, write_record};
@@ -13,9 +13,10 @@ use thermidor_backup::volume_files::databases::{CopySide, databases_among};
 use thermidor_backup::volume_files::{OpenFolder, remove};
 use thermidor_model::spec::APP_RECORDS;
 
-/// The staging folder, among the records.
+/// The name of the staging folder in [`APP_RECORDS`].
 pub const STAGING: &str = "incoming";
 
+/// The name of the file in [`APP_RECORDS`] that has the [`CopyRecord`].
 pub const RECORD: &str = "copied.json";
 
 #[derive(Default, Serialize, Deserialize)]
@@ -28,7 +29,7 @@ pub struct CopyRecord {
     pub settled: BTreeSet<String>,
 }
 
-/// The contents that were copied into this volume. Completes an end that was interrupted.
+/// Returns the contents that were copied into this volume. First completes the moves of an interrupted [`finish`].
 pub fn arrived(root: &OpenFolder) -> anyhow::Result<BTreeSet<String>> {
     let mut record: CopyRecord = read_record(root, RECORD)?;
     place_all(root, &mut record)?;
@@ -125,6 +126,8 @@ fn without_present_databases(
     Ok(names)
 }
 
+/// Moves a staged path to its place if that is vacant, and otherwise adds it to `kept`. A folder that has a settled
+/// path below it is merged entry by entry.
 fn place(
     root: &OpenFolder,
     staging: &OpenFolder,

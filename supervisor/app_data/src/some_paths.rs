@@ -1,4 +1,4 @@
-//! Counts any number of paths for a message, and remembers only the first.
+//! Counts any number of paths for a message, and remembers only the first few.
 
 use std::fmt;
 use std::path::Path;

@@ -30,7 +30,7 @@ pub async fn public_addresses(
         return Ok(given.to_vec());
     }
     match gateway {
-        // The line's own address may be one that nobody reaches.
+        // While the gateway has made no offer, the home's own address is not used: nobody may be able to reach it.
         Some(MailGateway { name, receives: None, .. }) => Err(UnknownAddress::GatewaySilent(name.clone())),
         Some(gateway @ MailGateway { receives: Some(true), .. }) => of_gateway(gateway, resolver).await,
         _ => Ok(vec![public_address::ipv4(resolver).await?]),
@@ -62,7 +62,8 @@ pub fn is_at_router(given: &[IpAddr], gateway: Option<&MailGateway>) -> bool {
     given.is_empty() && gateway.is_none_or(|gateway| gateway.receives == Some(false))
 }
 
-/// The addresses for the records. Connections may leave by a VPN, so the router is asked whenever an address is new.
+/// Returns the addresses for the DNS records. `seen` comes from [`public_addresses`], and `known` is what the records
+/// have. Connections may leave by a VPN, so the router is asked whenever an address is new.
 pub async fn addresses_for_records(
     is_at_router: bool,
     seen: Vec<IpAddr>,

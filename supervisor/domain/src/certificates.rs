@@ -1,4 +1,5 @@
-//! Obtains the certificates of the sites that no authority can reach, and keeps them as sealed secrets.
+//! Obtains certificates for the sites that answer only the LAN, and keeps them as sealed secrets. No certificate
+//! authority can reach these sites, so the DNS challenge is used.
 
 use crate::acme::DnsOrder;
 use crate::duties::Duties;
@@ -91,6 +92,7 @@ impl ObtainError {
 struct StoredCertificate {
     #[serde(flatten)]
     pair: ChainAndKey,
+    /// The ACME directory of the authority that has issued the certificate.
     directory: String,
     /// How many thefts the home had had. After another one the key is no longer secret.
     thefts: u64,
@@ -229,7 +231,8 @@ impl PendingCertificate {
             other => other?,
         };
 
-        // An authority gives only a few certificates a week, so none is thrown away because the clock here is wrong.
+        // The certificate is checked as of the middle of its life. An authority gives only a few certificates a week,
+        // so none may be thrown away because the clock here is wrong.
         let life_ms = certificate::lifetime_ms(&pair.chain_pem)?;
         let midlife_ms = certificate::ends_ms(&pair.chain_pem)? - life_ms / 2;
         certificate::check(&pair.chain_pem, &pair.key_pem, &site.name, midlife_ms)?;

@@ -278,7 +278,7 @@ impl Upkeep {
             let outcome = async { pending?.finish(&self.node, duties, site, deadline).await }.await;
             let tries = self.memory.certificates.entry(site.name.clone()).or_default();
             match outcome {
-                // A clock that is far ahead makes each new certificate look due.
+                // The next order waits, because a clock that is far ahead makes each new certificate look due.
                 Ok(life) => tries.succeed(life / 10),
                 Err(error) => {
                     let report_delay =

@@ -11,7 +11,7 @@ use thermidor_model::site_dns::{NameRecords, SiteDns};
 use thermidor_raft::Node;
 use tokio::time::{Instant, sleep};
 
-/// Several providers, such as Gandi, refuse a lower one.
+/// The TTL of the TXT record for an ACME challenge. Several providers, such as Gandi, refuse a lower one.
 const CHALLENGE_TTL_S: u32 = 300;
 
 /// How often the name servers are asked whether they have a new record.
@@ -24,9 +24,11 @@ const PROPAGATION_DELAY: Duration = Duration::from_secs(10);
 /// One name in a zone, with the clients that read and write it.
 pub(crate) struct ZoneName {
     name: String,
+    /// The name of the zone.
     origin: String,
     writer: Writer,
     resolver: Resolver,
+    /// Asks one of the zone's own name servers first; see [`Resolver::at_source`].
     source: Resolver,
 }
 
@@ -90,7 +92,8 @@ impl ZoneName {
         Ok(NameRecords::Addresses(addresses))
     }
 
-    /// A wildcard answers for the names beside this name. It answers for the names below only if this has no record.
+    /// Whether the published addresses come from a wildcard. A wildcard answers for an unused name beside this one in
+    /// any case, but for an unused name below it only if this name has no record of its own.
     async fn is_from_wildcard(&self, published: &BTreeSet<IpAddr>) -> Result<bool, DnsError> {
         Ok(!published.is_empty()
             && self.name != self.origin

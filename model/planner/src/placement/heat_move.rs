@@ -1,4 +1,5 @@
-//! Whether a move is worth its heat, and allowed now.
+//! Decides whether a service may move to a radiator where its heat is worth more: the gain must be large enough, and
+//! nothing may restrain the move now.
 
 use super::DAY_MS;
 use super::rank::{allowed_w, worth_on};
@@ -34,7 +35,7 @@ pub(super) enum Restraint {
     MovedToday(usize),
 }
 
-/// What keeps a service on its active, although a move to `to` would gain `gain_w`.
+/// Returns what keeps a service on its active radiator, although a move to `to` would gain `gain_w`.
 pub(super) fn restraint(
     view: &View<'_>,
     (name, service): (&ServiceName, &Service),
@@ -87,13 +88,14 @@ fn makes_heat(view: &View<'_>, node: NodeId) -> bool {
         && (has_filler || view.declared(node).is_some_and(|spec| spec.heating.element.is_some()))
 }
 
+/// Whether a service can be throttled on a radiator, or fits into the power that the radiator's limit leaves for it.
 fn is_within_limit(view: &View<'_>, service: &ServiceName, node: NodeId) -> bool {
     view.yields(service, node)
         || allowed_w(view, service, node).is_none_or(|w| w > 0.0 && w >= view.heat_w(service, node))
 }
 
-/// Whether a service with little heat has moved within [`REST_DAYS`]. A move to or from a tank, out of a limit, or
-/// after a target that a person has set never waits for days.
+/// Whether a service with little heat has moved within [`REST_DAYS`], and so must stay. It need not if it exceeds its
+/// radiator's power limit, or if either radiator heats a tank or has a target that a person has set.
 fn is_resting(view: &View<'_>, (name, service): (&ServiceName, &Service), to: NodeId) -> bool {
     let Some(here) = service.active else { return false };
     let is_plain_room = |node| {

@@ -1,5 +1,5 @@
-//! While one radiator has the only vote, a service on another one depends on both. The vote follows the main service, so
-//! the other services follow that too.
+//! Keeps services together while only one radiator votes in Raft. A service on another radiator would depend on both
+//! machines. The vote follows the main service (see [`main_service`]), so the other services follow that service too.
 
 use super::view::{View, location, main_service};
 use thermidor_model::spec::{HeatClass, RecipeSpec};

@@ -79,6 +79,7 @@ fn limited_w(view: &View<'_>, service: &ServiceName, node: NodeId, watts: f64) -
     allowed_w(view, service, node).map_or(watts, |allowed| watts.min(allowed))
 }
 
+/// What a service's heat is worth on a radiator (see [`worth_w`]), capped by the radiator's power limit.
 pub(super) fn worth_on(view: &View<'_>, service: &ServiceName, node: NodeId) -> Option<f64> {
     unlimited_worth_on(view, service, node).map(|watts| limited_w(view, service, node, watts))
 }
@@ -119,8 +120,8 @@ pub(super) fn rank(view: &View<'_>, service: &ServiceName, spec: &ServiceSpec, n
     })
 }
 
-/// Every radiator with its rank for a service, the best first. The present active has a rank even where nothing could
-/// be *started*: what runs there may stay, unless its guard is missing.
+/// Every radiator with its rank for a service, the best first. The service's active radiator has a rank even if the
+/// service could not be *started* there: what runs may stay, unless the radiator's guard process is missing.
 pub(super) fn ranks(view: &View<'_>, service: &ServiceName, spec: &ServiceSpec) -> Vec<RankedRadiator> {
     let active = view.state.active_radiator(service);
     let mut ranks: Vec<RankedRadiator> = view

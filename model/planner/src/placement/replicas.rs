@@ -1,5 +1,5 @@
-//! Decides which radiators hold replicas. At most one command per volume and plan: each command raises the set version
-//! that the next one must name.
+//! Decides which radiators hold replicas. A plan has at most one command for each volume, because a command must name
+//! the volume's current `set_version`, and raises it.
 
 use super::feasible::feasible;
 use super::rank::rank;
@@ -22,8 +22,8 @@ const ROOM_BESIDE_SHARE: u64 = 16;
 /// A new replica needs room for this many files: its image, and the files beside it.
 const FILES_MIN: u64 = 16;
 
-/// Decides about every declared volume's replicas. A volume whose service gets a new active in this plan waits for the
-/// next plan: each of the two commands would make the other stale.
+/// Decides about every declared volume's replicas. A volume whose service is activated in this plan waits for the next
+/// plan: each of the two commands would make the other stale.
 pub(super) fn reconcile(view: &View<'_>, actions: &mut Vec<Action>) {
     let activated: BTreeSet<ServiceName> = actions
         .iter()
@@ -232,8 +232,8 @@ impl DeclaredVolume<'_> {
             return true;
         }
 
-        // The image of a replica that was passed over stays, because it may have later writes. But it can't become a
-        // replica that counts.
+        // A replica is passed over if the volume was served again without it after the whole home was off. Its image
+        // stays, because it may have later writes. But it can't become a replica that counts.
         let passed_over = self.volume.passed_over.get(&node);
         if passed_over.is_some_and(|other| other.is_later || self.failed_on(node)) {
             return false;
@@ -382,6 +382,7 @@ impl DeclaredVolume<'_> {
         let removals = view.state.replica_removals(self.name, node);
         let mut today = removals.into_iter().rev().take_while(|at_ms| within(view.now, *at_ms, DAY_MS));
         let Some(last_ms) = today.next() else { return false };
+        // Each further removal in the last 24 hours quadruples the delay.
         let backoff_ms = today
             .fold(REPLICA_RETRY_DELAY_MS, |backoff_ms, _| (backoff_ms * 4).min(REPLICA_RETRY_DELAY_MAX_MS));
         within(view.now, last_ms, backoff_ms)

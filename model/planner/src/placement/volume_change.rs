@@ -1,5 +1,5 @@
-//! home.yaml gives a running service other volumes. The service keeps its old volumes until a radiator has all the new
-//! ones in sync; then it is stopped and started with them.
+//! Places a running service to which home.yaml has given other volumes. The service keeps its old volumes until a
+//! radiator has all the new ones in sync; then it is stopped and started with them.
 
 use super::feasible::feasible;
 use super::service::{ServiceCase, ServiceDecision};
@@ -18,6 +18,9 @@ pub(super) fn decide(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDe
 
     let here = view.name(active);
     let is_welcome = |node: &NodeId| !case.must_leave(*node);
+
+    // The order of preference: the radiator of a requested move, the present one unless the service must leave it, a
+    // better one, the present one all the same, and any other.
     let stays = could_restart_here(case, active).then_some(active);
     let wish = case.service.requested_move.filter(|to| case.feasible(*to)).filter(is_welcome);
     let to = wish.or(stays.filter(is_welcome)).or_else(|| case.better_than(active)).or(stays);

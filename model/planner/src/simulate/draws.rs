@@ -1,4 +1,4 @@
-//! A year of hot water, from a file.
+//! Reads from a file how much hot water a household draws during a simulated year.
 
 use super::columns::{SEPARATORS, Table, TableRow, normalized};
 use super::error::TableError;
@@ -17,6 +17,7 @@ impl Draws {
         let (quarter, litres) = columns(&table.header).ok_or(TableError::NoDraws)?;
         table.check_widths()?;
 
+        // There is room for the extra day of a leap year.
         let mut quarters = vec![0.0; 4 * (YEAR_HOURS + 24)];
         for row in table.rows {
             let at = row.number(quarter, "the quarter", 0.0..=(quarters.len() - 1) as f64)?;

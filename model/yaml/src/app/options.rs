@@ -1,4 +1,4 @@
-//! Reads the keys of a part that are handed to the engine as they are.
+//! Reads those keys of a part (a service in an app's Compose file) that are passed on to the container engine.
 
 use super::environment::pairs;
 use super::project::ComposeProject;
@@ -193,6 +193,7 @@ fn extra_hosts(fields: &mut Fields<'_>, findings: &mut Findings) -> Vec<String> 
     hosts
 }
 
+/// Reads an item of `devices:`, which is a mapping or `HOST[:TARGET][:PERMISSIONS]`.
 fn device(item: &Node, path: &str, findings: &mut Findings) -> Option<DeviceMapping> {
     let (host, target, permissions) = match as_text(item) {
         Some(line) => {

@@ -1,4 +1,5 @@
-//! The home's gateway: this ingress keeps a few lines open to it, on which clients from the internet arrive.
+//! Receives clients from the internet through the home's gateway. This ingress keeps a few idle connections, called
+//! *lines*, open to the gateway, which passes each client on over one of them.
 
 mod outgoing_mail;
 mod passed_client;
@@ -26,7 +27,7 @@ const IDLE_LINES: usize = 4;
 /// The shortest and the longest time between two attempts to open a line that brings no client.
 const BACKOFF: Backoff = Backoff::from_millis(200, 5000);
 
-/// Follows the daemon's file, and keeps the lines. Dropping it closes the idle ones.
+/// Keeps the lines to the gateway that the daemon names in [`GATEWAY_FILE`]. Dropping it closes the idle lines.
 pub(crate) struct GatewayLines {
     path: PathBuf,
     used: watch::Sender<Option<Arc<UsedGateway>>>,
@@ -109,6 +110,7 @@ impl GatewayLines {
     }
 }
 
+/// Returns the gateway's ports for which this radiator has a route, and those whose service is active here.
 fn standing(radiator: NodeId, access: &GatewayAccess, routes: &Routes) -> Standing {
     let routed =
         access.ports.iter().filter_map(|(port, published)| Some((*port, routes.by_port(*published)?.0)));

@@ -92,6 +92,8 @@ impl Engine {
         }
     }
 
+    /// Removes the container of a plain service that had the app's name. Fails if that container has data in a volume
+    /// of the engine.
     async fn remove_earlier_service(&self, found: &ContainerStatus) -> Result<(), EngineError> {
         match found.unkept.first() {
             None => self.remove_keeping_data(&found.service).await,
@@ -152,6 +154,7 @@ impl Engine {
         Ok(())
     }
 
+    /// Collects what [`Self::create_part`] needs. `ids` has the ids of the app's containers that exist already.
     pub(super) async fn new_part<'a>(
         &self,
         plan: &'a AppPlan,
@@ -199,6 +202,8 @@ impl Engine {
         self.create_remote_volumes(new, &api).await?;
 
         let mut body = self.part_body(new)?;
+        // A container is created with its first network. It joins the others afterwards, unless it gets a network
+        // holder: an idle container that has joined all of them, and whose network namespace it shares.
         let further: Vec<_> = new
             .wiring
             .endpoints

@@ -1,4 +1,5 @@
-//! Decides with which addresses and names the parts join the networks that this radiator has for their app.
+//! Decides the *wiring* of an app's parts (its containers): the addresses and names with which each joins the app's
+//! networks on this radiator, and its entries in `/etc/hosts`.
 
 use super::plan::{AppPlan, PartPlan};
 use crate::docker::EngineError;

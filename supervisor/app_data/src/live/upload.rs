@@ -17,8 +17,9 @@ use std::hash::{BuildHasher, RandomState};
 use std::mem::take;
 use std::path::{Path, PathBuf};
 
-/// Names are spread over a folder's blocks by their hashes, so each sync rewrites most of a large folder. To keep that cost
-/// linear, a batch grows by one entry for this many that were sent before. Starting large would overfill small volumes.
+/// A batch grows by one entry for this many that were sent before. Names are spread over a folder's blocks by their
+/// hashes, so each sync rewrites most of a large folder, and growing batches keep that cost linear. Starting large
+/// would overfill small volumes.
 const SENT_PER_BATCH_ENTRY: usize = 8;
 
 /// The weight of an entry beside its paths, so that a batch has at most 4096 entries and fits into a request.
@@ -43,15 +44,18 @@ pub struct Upload<'a> {
     listener: &'a mut OutcomeListener<'a>,
     id: u64,
     step: u64,
+    /// How many files were begun. A file is staged under its number.
     files: u64,
     sent_bytes: u64,
     pieces: Vec<StagedChunk>,
     bytes: Vec<u8>,
+    /// The entries that the next flush places. Their bytes are all staged, or in `bytes`.
     complete: Vec<(SourceEntry, Placement)>,
     complete_weight: usize,
     sent_entries: usize,
 }
 
+/// Estimates how many bytes a placement takes in a request.
 fn weight(placement: &Placement) -> usize {
     let length = |path: &RawPath| path.as_path().as_os_str().len();
     let mut weight = ENTRY_BYTES + length(&placement.path);

@@ -26,13 +26,14 @@ use thermidor_backup::volume_files::{OpenFolder, remove};
 use thermidor_model::base64_bytes::SharedBytes;
 use thermidor_model::spec::APP_RECORDS;
 
-/// The folder, among the records, that has a folder for each upload.
+/// The folder in [`APP_RECORDS`] that has a folder for each upload.
 const UPLOADS: &str = "uploads";
 
-/// A file in an upload's folder whose length is the last step. It shows if a restore has taken staged files away.
+/// A file in an upload's folder whose length is the number of the last step that was staged. It shows if a restore has
+/// taken staged files away.
 const STEP: &str = "step";
 
-/// An upload that has been idle for so long has lost its command.
+/// An upload that has been idle for so long counts as abandoned by the command that began it.
 const UPLOAD_IDLE_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// So many files are requested from the disk at once. A large folder is not in the page cache.
@@ -121,6 +122,7 @@ fn discard_abandoned(root: &OpenFolder) -> io::Result<()> {
     Ok(())
 }
 
+/// Returns when data was last copied into the volume, or else when the app first started.
 fn filled(root: &OpenFolder) -> io::Result<Option<FileTime>> {
     let Some(records) = root.folder(APP_RECORDS)? else { return Ok(None) };
     if let Some(about) = records.metadata(placing::RECORD)? {
@@ -294,7 +296,7 @@ fn place(root: &OpenFolder, staging: &OpenFolder, placement: &Placement) -> anyh
     if let Some(present) = &present {
         ensure!(!present.is_dir(), "the app has a folder there");
         ensure!(!matches!(placement.body, PlacedBody::Folder), "the app has a file or a link there");
-        // The app may have begun a log since the sender has looked.
+        // The file may be a database for which the app has begun a log since the sender looked.
         if has_companions(&folder, name)? {
             return Ok(false);
         }

@@ -1,6 +1,7 @@
-//! BOINC or another image on this radiator. It is started when it is given cores, and removed with its data when
-//! home.yaml no longer names it. BOINC lives by a lease, and any other image is stopped. Whatever needs the container
-//! engine happens in the background.
+//! Runs a filler worker on this radiator: a container of BOINC or of another image, which works for its heat. It is
+//! started when it is given cores, and removed when home.yaml no longer names it. Only BOINC's data is removed too.
+//! BOINC ends by itself unless its lease file is renewed; any other container has to be stopped. Whatever needs the
+//! container engine happens in the background.
 
 use super::feedback::{Appetite, Consumer};
 use super::usage::CpuUsage;
@@ -61,14 +62,17 @@ pub(super) struct FillerWorker {
     folders: BoincFolders,
     /// Whether there may be files or a container.
     is_installed: bool,
+    /// The work in the background, and when it began.
     job: Option<(JoinHandle<anyhow::Result<WorkerJob>>, Instant)>,
     running: Option<RunningWorker>,
     usage: CpuUsage,
+    /// When the worker was last given cores. It is `None` while the worker should not run.
     wanted_at: Option<Instant>,
     next_job_at: Instant,
     has_lease: bool,
     /// Whether the container of an image may be running, also one of an earlier daemon.
     may_run: bool,
+    /// The moving mean of BOINC's quota, and when it was last updated.
     mean_cores: (f64, Instant),
     error: Option<String>,
 }
@@ -320,7 +324,8 @@ async fn read_log(engine: Engine, name: ServiceName) -> anyhow::Result<WorkerJob
 
 async fn remove(engine: Engine, name: ServiceName, folders: BoincFolders) -> anyhow::Result<WorkerJob> {
     engine.remove_filler(&name).await.with_context(|| format!("can't remove {name}"))?;
-    // An image's data may be a registration or a key, and its entry may only be renamed or commented out.
+    // The data of an image other than BOINC stays: it may be a registration or a key, and the image's entry may only
+    // have been renamed or commented out.
     if name != boinc::name() && std::fs::read_dir(&folders.data).is_ok_and(|mut files| files.next().is_some())
     {
         return Ok(WorkerJob::Removed);

@@ -1,4 +1,5 @@
-//! `thermidor filler`, the dead man's switch. It obeys the daemon's orders, and ends filler when they stop.
+//! `thermidor filler`, the dead man's switch for filler, which is work that runs only for its heat. The process obeys
+//! the daemon's orders on its standard input. When they stop, it ends the filler and switches the heating element off.
 
 use super::load::PlainLoad;
 use crate::element::Switch;
@@ -87,6 +88,7 @@ async fn end(order: FillerOrder) -> anyhow::Result<()> {
 pub(super) struct FillerOrder {
     /// The plain load to make.
     pub load_cores: f64,
+    /// The cgroups to throttle, each with the cores that it keeps.
     pub floors: Vec<Floor>,
     /// BOINC's lease, which is removed.
     pub lease: Option<PathBuf>,

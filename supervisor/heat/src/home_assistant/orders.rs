@@ -1,4 +1,4 @@
-//! What a message on a command topic asks for, in the terms of the command line.
+//! Parses the MQTT commands of Home Assistant into orders like those of the command line.
 
 use super::topics::{DECLARED_TARGET, NO_PRESET};
 use thermidor_model::heat::Mode;
@@ -74,7 +74,7 @@ impl KnobOrder {
     }
 
     /// Whether the state already reflects this order. Automations repeat their commands, and a repetition must not
-    /// fill the log, nor remove the end of an `--until`.
+    /// fill the log, nor make permanent what was set with `--until`.
     pub fn is_in_force(self, state: &State, node: NodeId, now_ms: UnixMs) -> bool {
         let Some(member) = state.members.get(&node) else { return false };
         match self {

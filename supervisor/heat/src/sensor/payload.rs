@@ -274,11 +274,13 @@ impl PayloadReader {
         }
 
         let (number, attached) = split_number(&pointed);
+        // A unit may be attached to the number or follow it, and may have several words. The longest known one counts.
         let rest: Vec<&str> = [attached].into_iter().chain(words).take(4).collect();
         let written = (1..=rest.len())
             .rev()
             .map(|words| rest[..words].join(" ").trim().to_owned())
             .find(|name| unit(name).is_some());
+
         let is_number = written.is_some() || attached.is_empty() || ["°", "º"].contains(&attached);
         let number = match number {
             Some(number) if is_number => number,
@@ -316,7 +318,7 @@ fn split_number(word: &str) -> (Option<f64>, &str) {
 
 fn truth(word: &str, key: &str) -> Option<bool> {
     match word.to_lowercase().as_str() {
-        // A contact is made while the window is closed.
+        // The key `contact` is true while the window is closed, so its meaning is reversed.
         "true" => Some(key != "contact"),
         "false" => Some(key == "contact"),
         "on" | "open" | "opened" | "tilted" | "home" | "yes" | "present" | "occupied" | "detected" => {

@@ -1,4 +1,4 @@
-//! All sensors of one radiator, except a simulated room.
+//! Runs all declared sensors of one radiator, except a simulated room, and collects their latest values.
 
 use super::machine::{MachineState, MachineWatch};
 use super::meter::NightWatch;
@@ -279,7 +279,7 @@ impl Sensors {
         let number = |role: SensorRole| values.get(&role).and_then(SensorValue::number);
         let truth = |role: SensorRole| values.get(&role).and_then(SensorValue::truth);
 
-        // Where a limit applies, even a reading that nobody believes stops the heat.
+        // A tank and a case have a temperature limit, so there even an implausibly hot reading stops the heat.
         let too_hot = |role: SensorRole| number(role).and(self.running.get(&role)?.too_hot_c());
         let of_tank = if radiator.heats == Heats::Room { None } else { too_hot(SensorRole::Temperature) };
         readings.temperature_c = of_tank.or(number(SensorRole::Temperature));

@@ -1,4 +1,5 @@
-//! Decides whose replies the ingress holds, and for which volumes. It also lets them leave before a volume is detached.
+//! Decides whose replies the ingress holds back until their writes are on the replicas, and which volumes they wait
+//! for. Also waits for the last replies to leave before a volume is detached.
 
 use crate::volumes::write_back;
 use std::collections::BTreeSet;

@@ -1,4 +1,5 @@
-//! What apps and the web server add to the routing table, and what their containers need so that they see their clients.
+//! Adds the containers of apps and of the web server to the routing table. Also gives them IPv6 addresses where they
+//! need one to see the addresses of their clients.
 
 use crate::observed::Observed;
 use std::collections::{BTreeMap, BTreeSet};
@@ -134,7 +135,7 @@ impl PartRoutes {
         self.web_need.is_some() && self.web_need != self.web_tried
     }
 
-    /// Gives IPv6 to the containers of the last table that lack it. Returns whether the table must be drawn again.
+    /// Gives IPv6 to the containers of the last table that lack it. Returns whether the table must be built again.
     pub async fn give_ipv6(&mut self) -> bool {
         self.given.retain(|need, _| self.needs.contains(need));
         self.problem = None;

@@ -1,4 +1,5 @@
-//! Records an event when a service has lost its network. The service runs again too soon for that to become a problem.
+//! Records an event when a service has lost its network. The service runs again too soon for the loss to be reported
+//! as a problem.
 
 use crate::command_support::record_event;
 use crate::observed::SharedObserved;

@@ -1,4 +1,4 @@
-//! How a service that is a job is seen to complete, and how it is reported from then on.
+//! Detects that a service which runs as a job has completed, and reports it as completed from then on.
 
 use super::Observed;
 use std::time::Instant;
@@ -18,7 +18,8 @@ impl Observed {
         is_as_declared && has_succeeded && seen.status.epoch == epoch && is_attached
     }
 
-    /// The active reports a completed job as if it had ended there, in the present epoch.
+    /// Returns the report of a completed job on its active radiator: as if the job had ended there, in the present
+    /// epoch.
     pub fn completed_instance(
         &self,
         state: &State,

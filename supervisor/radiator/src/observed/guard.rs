@@ -1,4 +1,5 @@
-//! What the guard has reported, and whether it answers.
+//! What the guard has reported, and whether it answers. The guard is the process that holds this radiator's leases,
+//! and fences the services that have lost theirs.
 
 use super::{Observed, SharedObserved};
 use std::collections::BTreeMap;
@@ -27,8 +28,8 @@ impl Observed {
         is_new
     }
 
-    /// Nothing of a service runs here any more, and the guard is not there to give its lease back. Returns whether that
-    /// is new.
+    /// Records that nothing of a service runs here any more, while the guard is not there to give its lease back.
+    /// Returns whether that is new.
     pub fn record_unguarded_end(&mut self, service: &ServiceName, epoch: u64) -> bool {
         let Some(missing) = &mut self.missing_guard else { return false };
         missing.ended.insert(service.clone(), epoch) != Some(epoch)

@@ -44,7 +44,8 @@ const STATUS_TTL: Duration = Duration::from_secs(1);
 /// How often the login of a call that lasts is checked again.
 const LOGIN_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How often the site's facts are sent anyway. The LAN's prefixes and the certificate also change without the state.
+/// How often the site's facts are sent even if the state is unchanged. The LAN's prefixes and the certificate can
+/// change on their own.
 const FACTS_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The curves on the home screen show a day, and the hour that it begins in.
@@ -67,6 +68,7 @@ struct CachedStatus {
     status: HomeStatus,
 }
 
+/// Opens the socket for the page's process, and gives it to the user `nobody`.
 pub(super) fn listen(paths: &Paths) -> std::io::Result<UnixListener> {
     // The run folder above it is closed to all but root.
     let folder = paths.page();
@@ -155,6 +157,7 @@ impl CallHandler {
         Ok(viewer)
     }
 
+    /// Sends the site's facts now and after each change of the state, until the page's process ends the call.
     async fn send_changes(&self, mut connection: ApiConnection) -> anyhow::Result<()> {
         let PageParts { watch, logins, .. } = &self.parts;
         let mut states = watch.node.state();

@@ -1,5 +1,5 @@
-//! Makes, recognises and ends the page's links and logins. They are in the home's state. Without a majority this
-//! radiator keeps some of its own in memory, which only have the right to read.
+//! Makes, recognises and ends the web page's logins, and the invitation links from which they are made. Both are in
+//! the home's state. Without a majority this radiator keeps *local* ones in memory, which only have the right to read.
 
 use super::clients::may_be_app;
 use super::site::Site;
@@ -134,7 +134,9 @@ impl Logins {
         may_be_app(&self.node.state().borrow(), self.node.address().ip(), client)
     }
 
-    /// Returns the path of the spare cookie. It is the same on all radiators, since the floating address moves.
+    /// Returns the secret path of the cookie that has a spare copy of a login, in case the browser empties its
+    /// storage. A client that may be an app gets `None`. The path is the same on all radiators, since the floating
+    /// address moves.
     pub(super) fn spare_path(&self, client: IpAddr) -> Option<String> {
         if self.may_be_app(client) {
             return None;

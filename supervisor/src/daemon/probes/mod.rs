@@ -46,7 +46,7 @@ const YACY_INTERVAL: Duration = Duration::from_secs(30);
 /// How often the web server is probed.
 const WEB_INTERVAL: Duration = Duration::from_secs(300);
 
-/// How often a vault is probed: its friends connect every few minutes.
+/// How often a vault is probed: its friends connect every few minutes. The jobs service has the same interval.
 const VAULT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How often Docker is asked for the result of its health check.

@@ -1,4 +1,5 @@
-//! The snapshots of an update. They are taken on every replica, copied back on the active radiator, and removed last.
+//! The snapshots that let an update be rolled back. They are taken on every replica, copied back on the active
+//! radiator for a rollback, and removed at the update's end.
 
 use super::Updates;
 use anyhow::{Context as _, bail, ensure};
@@ -149,7 +150,8 @@ impl Updates {
         Ok(())
     }
 
-    /// Prepares the rollback to the snapshots. If a person has asked, the backup replaces them after any failure.
+    /// Prepares the rollback to the snapshots. If a person has asked for the rollback and it has a backup, any failure
+    /// of the copy counts as a lost snapshot, so that the backup is used instead.
     pub(super) async fn go_back(
         &self,
         state: &State,
@@ -187,7 +189,7 @@ impl Updates {
         let volumes: Vec<&VolumeName> = state.volumes_of(service).map(|(volume, _)| volume).collect();
 
         let no_start = self.restores.wait_until_stopped(state, service).await?;
-        // A client may have come between the verdict and the stop.
+        // A client may have written between the decision to roll back and the service's stop.
         if !update.undo.is_requested && self.may_discard_writes(service) {
             return Ok(StageResult::Failed(UpdateCause::ClientsHaveWritten.into()));
         }

@@ -48,7 +48,7 @@ impl PackagePusher {
             }
             Err(e) => {
                 warn!("{name} runs an older version, and can't be upgraded from here: {e:#}");
-                // Most such reasons stay for long.
+                // Most causes of a failure last long, so only the first attempt is repeated soon.
                 if self.next_attempts.contains_key(&member) { SENT_DELAY } else { RETRY_DELAY }
             }
         };

@@ -14,6 +14,7 @@ const COLUMNS_MAX: usize = 64;
 /// The most rows that are read from a JSON file: forty years of hours.
 const ROWS_MAX: usize = 40 * YEAR_HOURS;
 
+/// The hours of 29 February, counted from 1 January.
 const LEAP_DAY: std::ops::Range<usize> = 59 * 24..60 * 24;
 
 /// The number of rows before the first hour of an EPW file.
@@ -23,6 +24,7 @@ pub(super) struct Sheet {
     pub table: Table,
     /// How times are written, and their columns. If `None`, the table has one row for each hour from 1 January on.
     time: Option<(Clock, Vec<usize>)>,
+    /// The column of the temperature.
     pub temperature: usize,
     /// A factor, and an offset that is added after it.
     pub to_celsius: (f64, f64),
@@ -66,7 +68,7 @@ impl Sheet {
         sheet.table.check_widths()?;
         sheet.check_one_station()?;
 
-        // A day's mean would shine at night too.
+        // Rows without an hour have daily means. Their sun is dropped, because it would shine at night too.
         if sheet.table.rows.first().and_then(|row| sheet.time_of(row)).is_some_and(|time| time.hour.is_none())
         {
             sheet.sun.clear();
@@ -115,6 +117,7 @@ impl Sheet {
         self.table.rows.iter().map(hour).collect()
     }
 
+    /// Like [`Self::hours`], for a table without dates. It must have one row for each hour of a year.
     fn counted_hours(&self) -> Result<Vec<Option<(i64, usize)>>, TableError> {
         let Table { header, rows } = &self.table;
         if let Some(column) = header.column(&["hour"]) {
