@@ -30,7 +30,7 @@ impl Membership {
     pub fn parse_all(text: &str) -> io::Result<Vec<Self>> {
         let groups = ProcessCGroups::from_read(text.as_bytes()).map_err(io::Error::other)?;
         let membership = |ProcessCGroup { hierarchy, controllers, pathname }| {
-            // In version 1 a hierarchy without controllers has a name.
+            // Only version 2 has the number 0. A hierarchy of version 1 without controllers lists a name instead.
             let is_known = !controllers.is_empty() || hierarchy == 0;
             is_known.then(|| Self { controllers, path: pathname.trim_start_matches('/').to_owned() })
         };
@@ -82,8 +82,8 @@ pub fn is_container(path: &str) -> bool {
 /// What precedes an app's id in the name of its group. It has no dash, with which systemd would nest slices.
 const APP_GROUP_PREFIX: &str = "thermidor.app.";
 
-/// The group for an app's containers, as an engine takes it for their parent: a slice if systemd keeps the groups,
-/// else a path.
+/// Returns the name of the group for an app's containers, in the form that a container engine takes as their cgroup
+/// parent: a slice if systemd manages the groups, else a path.
 pub fn app_group(id: &str, parent: Option<&str>, is_systemd: bool) -> String {
     match (parent, is_systemd) {
         (None, true) => format!("{APP_GROUP_PREFIX}{id}.slice"),
@@ -94,7 +94,7 @@ pub fn app_group(id: &str, parent: Option<&str>, is_systemd: bool) -> String {
     }
 }
 
-/// Whether this is the group of an app. It has one below it for each part, and outlives them.
+/// Whether this is the group of an app. It has a child group for each part (container) of the app, and outlives them.
 pub fn is_app(group: &Path) -> bool {
     let name = group.file_name().and_then(|name| name.to_str());
     name.is_some_and(|name| name.contains(APP_GROUP_PREFIX) && is_container(name))

@@ -13,13 +13,13 @@ use std::time::Duration;
 /// How long a thread sleeps if it has to poll.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How many watches all our processes may have on one machine. Linux usually gives root 128, which systemd and
-/// containers need too.
+/// How many inotify instances all our processes may have on one machine. Linux usually gives root 128, which systemd
+/// and containers need too.
 const WATCHES_MAX: u32 = 16;
 const WAIT_TIMEOUT: Timespec = Timespec { tv_sec: 30, tv_nsec: 0 };
 
-/// Holds the kernel's events, and a socket whose name takes one of the machine's [`WATCHES_MAX`] slots. Without them
-/// it polls.
+/// An inotify instance, and an abstract socket whose name reserves one of the machine's [`WATCHES_MAX`] slots. If no
+/// slot is free or the folder can't be watched, it has neither and polls.
 pub struct FolderWatch(Option<(OwnedFd, UnixDatagram)>);
 
 impl FolderWatch {
@@ -54,6 +54,7 @@ fn watch(folder: &Path) -> io::Result<OwnedFd> {
 
 fn next_events(events: &OwnedFd) -> io::Result<()> {
     if poll(&mut [PollFd::new(events, PollFlags::IN)], Some(&WAIT_TIMEOUT))? > 0 {
+        // The events are only drained; their content does not matter.
         rustix::io::read(events, &mut [0_u8; 512])?;
     }
     Ok(())

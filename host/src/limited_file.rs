@@ -18,6 +18,7 @@ pub fn read(path: &Path, max_mib: u64) -> io::Result<Vec<u8>> {
     let is_pipe = file.metadata()?.file_type().is_fifo();
     let is_silent = is_pipe && poll(&mut [PollFd::new(&file, PollFlags::IN)], Some(&WRITER_TIMEOUT))? == 0;
 
+    // The reads may block again, so that a slow writer is waited for.
     rustix::fs::fcntl_setfl(&file, OFlags::empty())?;
     let mut bytes = Vec::new();
     file.take((max_mib << 20) + 1).read_to_end(&mut bytes)?;

@@ -3,9 +3,10 @@
 //! refused memory, and both would wait for each other forever. So each volume process gets a group without a limit and
 //! without writers. The daemon, which writes to volumes when it restores, gets one too.
 //!
-//! With version 2, the group in which they were started must delegate the memory controller for this, and no process
-//! can be put into such a group. But systemd starts the next daemon exactly there, while its children may still run
-//! below. So the unit stops the delegation when a daemon has ended, and the next daemon enables it again.
+//! With cgroup version 2, the group in which these processes were started must delegate the memory controller to its
+//! children, and no process can be put into a group that does so. But systemd starts the next daemon in exactly that
+//! group, while the old daemon's children may still run below it. So the systemd unit stops the delegation when a
+//! daemon has ended, and the next daemon enables it again.
 
 use crate::cgroup::{Hierarchy, Membership};
 use std::ffi::OsStr;
@@ -16,7 +17,8 @@ use std::path::{Path, PathBuf};
 /// Prefix of these groups' names.
 const PREFIX: &str = "thermidor-";
 
-/// Whether [`enter_own_group`] has created a group. Our systemd units have the same prefix, and an ending.
+/// Whether [`enter_own_group`] has created the group of this name. Our systemd units have the same prefix, but also a
+/// suffix such as `.scope`.
 fn is_ours(name: &OsStr) -> bool {
     let name = name.as_encoded_bytes();
     name.starts_with(PREFIX.as_bytes()) && !name.contains(&b'.')
@@ -44,6 +46,7 @@ fn bases(groups: &str, mounts: &str) -> io::Result<Vec<Base>> {
             if is_version_2 { hierarchy.is_version_2 } else { hierarchy.has("memory") }
         };
         let group = hierarchies.iter().find(limits)?.root.join(membership.path);
+        // A process that is in one of our groups already was started in the group above.
         let path = if group.file_name().is_some_and(is_ours) { group.parent()?.to_owned() } else { group };
         Some(Base { path, is_version_2 })
     };
@@ -72,6 +75,7 @@ impl Base {
             Err(e) if e.kind() != ErrorKind::AlreadyExists => return Err(e),
             _ => {}
         }
+        // Process id 0 stands for the process that writes it.
         fs::write(group.join("cgroup.procs"), "0")?;
 
         let accounted = self.has_memory()?;

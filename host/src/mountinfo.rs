@@ -86,7 +86,8 @@ pub fn mount_containing(path: &Path) -> io::Result<Option<MountEntry>> {
 /// the file system does.
 pub fn visible_mount(path: &Path) -> io::Result<Option<MountEntry>> {
     let minor = rustix::fs::minor(path.metadata()?.dev());
-    // Each subvolume of btrfs has a number of its own.
+    // A hidden mount shows in a device number that differs from the path's. On btrfs that proves nothing, because
+    // each subvolume has a number of its own.
     Ok(mount_containing(&path.canonicalize()?)?.filter(|mount| mount.minor == minor || mount.kind == "btrfs"))
 }
 

@@ -61,7 +61,7 @@ impl Paths {
         self.data.join("upgrade/switch.json")
     }
 
-    /// All that the web page's process can see: the folder with the daemon's socket for it.
+    /// The only folder that the web page's process can see. It has the daemon's socket for that process.
     pub fn page(&self) -> PathBuf {
         self.run.join("page")
     }
@@ -141,6 +141,7 @@ fn default_run(data: &Path) -> PathBuf {
 pub fn this_program() -> anyhow::Result<PathBuf> {
     let path = std::env::current_exe().context("finding the path of this program")?;
     let text = path.to_string_lossy();
+    // Linux appends " (deleted)" to the path of a running program whose file was replaced.
     Ok(text.strip_suffix(" (deleted)").map_or_else(|| path.clone(), PathBuf::from))
 }
 

@@ -1,5 +1,5 @@
-//! Process priority: what keeps the home running goes before services that compute for warmth, so that a busy machine
-//! is not taken for a dead one.
+//! Process priority. The processes that keep the home running go before services that compute for warmth, so that a
+//! busy machine is not taken for a dead one.
 
 use procfs::FromRead;
 use procfs::process::Stat;
@@ -17,8 +17,9 @@ pub const OTHERS: i32 = -10;
 /// not raise everything else that was started there.
 const AUTOGROUP: &str = "/proc/self/autogroup";
 
-/// Names this process and its session as the process namespace of the mount sees them. `getsid` returns 0 if the
-/// session's leader is outside of that namespace, as in a container, and rustix does not accept that.
+/// The file from which the ids of this process and its session are read, as the PID namespace of `/proc` sees them.
+/// `getsid` is not used: it returns 0 if the session's leader is outside of that namespace, as in a container, and
+/// rustix does not accept that.
 const STAT: &str = "/proc/self/stat";
 
 /// Raises this process to a nice value, unless its priority is higher already. Call it in the first thread before

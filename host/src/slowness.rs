@@ -1,6 +1,6 @@
-//! How many times slower than usual this process's machine is, as its home was told with `init --slow`. Limits that
-//! fit a fast machine make a slow one begin the same work again and again, and frequent polls leave it no time for
-//! that work.
+//! Stretches timeouts and delays on a slow machine, by the factor that its home was given with `init --slow`.
+//! Timeouts that fit a fast machine make a slow one begin the same work again and again, and frequent polls leave it
+//! no time for that work.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;

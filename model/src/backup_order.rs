@@ -1,4 +1,4 @@
-//! The order of a subject's backups at all friends. It needs no clock.
+//! Orders the backups of a subject (a service, or the home itself) across all friends, without relying on a clock.
 
 use crate::backup::Subject;
 use crate::kept_backups::Cutoff;

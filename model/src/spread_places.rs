@@ -1,4 +1,5 @@
-//! What the home's state says about spread backups, which take the place of a friend.
+//! What the home's state says about spread backups, of which each of several friends holds a share. Together those
+//! friends count as one place with the name `spread`, which has a backup record like a single friend.
 
 use crate::backup::{BackupRecord, Subject};
 use crate::name::{HomeName, SPREAD};

@@ -1,4 +1,5 @@
-//! The messages between primary and secondary, and the header of an image.
+//! The messages between primary and secondary, and the header of an image. `DESIGN.md` explains the terms: marks,
+//! map, line, torn.
 
 use super::checkpoint::Checkpoint;
 use super::chunks::ChunkHashes;
@@ -126,7 +127,7 @@ impl ImageHeader {
     }
 }
 
-/// An image as found at the start, or as left by a machine that ended.
+/// An image as found on disk at the start, or as left by the state machine of its previous role.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Image {
     pub header: ImageHeader,
@@ -202,7 +203,9 @@ pub enum Frame {
     /// Secondary to primary, answers `Hello`: the epoch is accepted, and everything received before is stored.
     Present {
         header: ImageHeader,
+        /// The extents that the replica has marked.
         marked: Vec<u64>,
+        /// The replica's map.
         noted: Extents,
         /// `header.past`, which the header's own encoding leaves out. It is always sent.
         past: Option<ImageHistory>,

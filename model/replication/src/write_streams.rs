@@ -1,4 +1,5 @@
-//! Recognises large sequential writes, so that the extents ahead of them can share one durable write of the marks.
+//! Recognises large sequential writes, so that the extents ahead of them can be marked with one durable write. An
+//! extent must be marked before it is first written; see "Marks" in `DESIGN.md`.
 
 use super::messages::Op;
 use std::collections::VecDeque;
@@ -23,6 +24,7 @@ struct WriteStream {
 
 #[derive(Debug, Clone, Hash)]
 pub(super) struct WriteStreams {
+    /// The most extents that are predicted at once. 0 turns the prediction off.
     ahead_max: u64,
     /// The stream that was written last comes first.
     streams: VecDeque<WriteStream>,

@@ -1,4 +1,4 @@
-//! The state of a part, as its radiator reports it and `status` shows it.
+//! The state of a part (one container of an app), as its radiator reports it and `status` shows it.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;

@@ -1,4 +1,7 @@
-//! Replicas and in-sync sets. Every command names the epoch and the set version it was computed from.
+//! Applies the commands that change a volume's replicas and its in-sync set. Each command names the version of the
+//! set that it was computed from (`set_was`), most also the epoch, and is refused if they have changed since.
+//!
+//! A replica is *passed over* if the volume was served again without it, although it may have later writes.
 
 use super::{Applied, refuse};
 use crate::command::{Outcome, Refusal};
@@ -61,6 +64,7 @@ impl State {
         }
 
         let Some(volume) = self.volumes.get_mut(name) else { return refuse(self.unknown_volume(name)) };
+        // The first replica of a volume that was never served has nothing to catch up with.
         let is_first = volume.replicas.is_empty() && volume.epoch == 0;
         volume.replicas.insert(node, id);
         volume.set_version += 1;
@@ -156,6 +160,9 @@ impl State {
         })
     }
 
+    /// Drops a replica from the in-sync set. If it is passed over, `passed_over_at` is the position of the image that
+    /// is served instead. For a replica that is outside the set already, such a position reports that it has later
+    /// writes.
     pub(super) fn drop_from_set(
         &mut self,
         at: UnixMs,
@@ -247,6 +254,8 @@ impl State {
         })
     }
 
+    /// Continues a volume from the replica on `node`, which a person has chosen. If that replica is not in sync, all
+    /// others are removed. If it is, only those that were passed over are.
     pub(super) fn promote(
         &mut self,
         at: UnixMs,

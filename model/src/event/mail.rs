@@ -1,4 +1,4 @@
-//! Events about mail, and about the security updates that its image gets like the web server's.
+//! Events about mail, and about the security updates that the images of mail and of the web server get.
 
 use super::Weight;
 use crate::mail::imports::{ImportEnd, ImportTotals};
@@ -26,7 +26,7 @@ pub enum MailEventKind {
     },
     SecurityUpdate(SecurityUpdateEvent),
     SendLimitReached(LimitRefusal),
-    /// Somebody has used the page with the password of that address.
+    /// Somebody at `client` has made a change on mail's web page, with the password of `address`.
     ChangedOnPage {
         address: String,
         client: IpAddr,
@@ -78,7 +78,7 @@ pub enum PeopleEvent {
         account: String,
         label: String,
     },
-    /// The account's password has changed. `has_password` is set if the account has a new password.
+    /// The account's app passwords were deleted, because it has a new password (`has_password`) or none any more.
     AppPasswordsDropped {
         account: String,
         has_password: bool,
@@ -130,6 +130,7 @@ pub enum SecurityUpdateEvent {
     },
 }
 
+/// The names of the first few packages of an update, and whether it has more.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct NamedPackages {
     pub first: Vec<String>,

@@ -1,10 +1,10 @@
-//! Mail's settings and keys in the home's state, and what a change of one of mail's records may look at.
+//! Looks up mail's settings and keys in the home's state.
 
 use crate::name::{ServiceName, UnixMs};
 use crate::spec::{MailSpec, RecipeSpec};
 use crate::state::State;
 
-/// What a change of one of a mail service's records may read.
+/// The context that is available while a change is applied to one of a mail service's records.
 #[derive(Clone, Copy)]
 pub struct MailView<'a> {
     pub at: UnixMs,

@@ -99,7 +99,10 @@ impl ComfortSpan {
 
     /// Whether the span covers a minute, counted from Monday, 00:00.
     pub fn covers(&self, minute_of_week: u16) -> bool {
+        // Shift the time so that the span begins at midnight: `begun` then gives the day on which the span began, and
+        // the minutes since. The added week keeps it from becoming negative.
         let begun = minute_of_week + WEEK_MINUTES - self.from_minute;
+        // The length is from 1 minute to a whole day, which is what equal ends mean.
         let length = (self.until_minute + DAY_MINUTES - self.from_minute - 1) % DAY_MINUTES + 1;
         begun % DAY_MINUTES < length && self.days.is_none_or(|days| days.contains(begun / DAY_MINUTES))
     }

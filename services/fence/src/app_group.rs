@@ -22,7 +22,8 @@ fn empty_group(id: String) -> io::Result<Option<PathBuf>> {
     Ok(is_empty(&group).map_err(io::Error::other)?.then_some(group))
 }
 
-/// Ends a pause or a quota of filler that an earlier run of the app has left.
+/// Thaws an app's empty group and lifts its CPU quota, in case an earlier run of the app has left it frozen or
+/// limited.
 pub async fn reset_app_group(id: String) -> io::Result<()> {
     blocking(move || {
         let Some(group) = empty_group(id)? else { return Ok(()) };

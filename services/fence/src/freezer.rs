@@ -1,4 +1,4 @@
-//! The kernel's freezer of one cgroup, in both versions. Only [`crate::FreezerKeeper`] decides when to use it.
+//! The kernel's freezer of one cgroup, in cgroup versions 1 and 2. When to freeze is decided in `freezer_keeper`.
 
 use super::is_empty;
 use std::fs::{self, OpenOptions};

@@ -148,7 +148,8 @@ impl FreezeReasons {
         self.thaw_unwanted();
     }
 
-    /// Freezes the paused services, and thaws what has no reason left. Returns the paused services that may still run.
+    /// Freezes the paused services, and thaws what has no reason left. Returns the paused services that could not be
+    /// frozen.
     fn follow(&mut self, halts: &Halts) -> Vec<ServiceName> {
         self.halted.retain(|service, _| halts.contains_key(service));
 
@@ -175,7 +176,7 @@ impl FreezeReasons {
         }
     }
 
-    /// The cgroup is stored first, so that it is thawed also if this process dies.
+    /// Freezes a cgroup. It is first added to the stored list, so that the next guard thaws it if this process dies.
     fn freeze(&mut self, cgroup: &Path) -> io::Result<()> {
         if self.frozen.insert(cgroup.to_owned()) {
             self.store()?;

@@ -138,13 +138,14 @@ impl LeasePage {
         self.write(slot, name, held)
     }
 
-    /// Returns the lease of that name, or `None` if there is none or it is not held at `now_ns`.
+    /// Returns the lease of that name, or `None` if there is none or it is not held at `now_ns`. With `now_ns` 0 it
+    /// also returns a lease that has run out, unless the guard has ended it.
     pub fn held(&self, name: &str, now_ns: u64) -> Option<PageLease> {
         let found = self.in_known_slot(name).map(|(_, held)| held).or_else(|| self.search(name));
         found.filter(|held| held.until_ns > now_ns)
     }
 
-    /// All leases at `now_ns`, by name.
+    /// All leases that are held at `now_ns`, by name.
     pub fn all_held(&self, now_ns: u64) -> BTreeMap<String, PageLease> {
         let intact = self.used_slots().filter_map(|(_, read)| read.ok());
         intact.filter(|(_, held)| held.until_ns > now_ns).collect()

@@ -1,4 +1,5 @@
-//! The right to serve, which processes read from the [`lease_page`], and what happens to a service that has lost it.
+//! Fencing: processes read from the [`lease_page`] whether this radiator may still serve a service, and a service that
+//! has lost that right is frozen or killed.
 //!
 //! [`kill`] ends a container through its cgroup, whatever state Docker is in: with `cgroup.kill` where it exists
 //! (version 2), else with SIGKILL to every listed process until none is left (version 1). A [`FenceTarget`] names the
@@ -78,7 +79,7 @@ pub enum FenceError {
 }
 
 /// Refuses paths that would kill more than a container: a relative path, one with `..`, the root of a cgroup file
-/// system.
+/// system, or a cgroup that contains this process.
 pub fn check_path(cgroup: &Path) -> Result<(), FenceError> {
     let is_plain = cgroup.components().all(|part| matches!(part, Component::RootDir | Component::Normal(_)));
     let has_cgroup_parent = cgroup.parent().is_some_and(|parent| parent.join("cgroup.procs").exists());
@@ -112,7 +113,7 @@ pub fn kill(cgroup: &Path, within: Duration) -> Result<(), FenceError> {
     loop {
         // Version 2 kills all at once, including forks in progress; elsewhere processes are killed one by one.
         let kill_all = |group: &Path| std::fs::write(group.join("cgroup.kill"), "1").is_ok();
-        // An app's own group may also have Podman's monitors, so those of its parts are killed.
+        // An app's group may also contain Podman's monitors, which must survive, so only its parts' groups are killed.
         let parts = if is_app(cgroup) { children(cgroup).map_err(kernel)? } else { Vec::new() };
         for part in &parts {
             kill_all(part);
@@ -127,7 +128,8 @@ pub fn kill(cgroup: &Path, within: Duration) -> Result<(), FenceError> {
             kill_each(cgroup, &parts, &pids).map_err(kernel)?;
         }
 
-        // Dying takes processor time, which filler's quota would withhold. If this fails, the time limit reports it.
+        // Dying takes processor time, which the CPU quota of filler (work that is done for its heat) would withhold.
+        // If lifting the quota fails, the time limit reports it.
         let _ = CpuGroup::of_container(cgroup).release(None);
 
         if Instant::now() >= deadline {
@@ -171,10 +173,11 @@ pub async fn stop(
 
     let mut first = processes(cgroup).map_err(|source| FenceError::Kernel { path: cgroup.into(), source })?;
     if is_app(cgroup) {
+        // The first process of a part is one whose parent is outside the app.
         let all = first.clone();
         first.retain(|pid| parent_of(*pid).is_some_and(|parent| !all.contains(&parent)));
     } else {
-        // The number may belong to another process by now.
+        // Only a process in the cgroup is signalled: the id `first_process` may belong to another one by now.
         first.retain(|pid| u32::try_from(pid.as_raw_nonzero().get()) == Ok(first_process));
     }
 

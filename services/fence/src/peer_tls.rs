@@ -26,7 +26,7 @@ pub struct PeerTls {
     pub server_name: ServerName<'static>,
     /// Returns the member that a certificate belongs to.
     pub peer_of: PeerOf,
-    /// Ends the connections of members that are refused by now.
+    /// Waits until a member's certificate is no longer accepted, so that its connections can be ended.
     pub until_refused: UntilRefused,
 }
 

@@ -154,7 +154,8 @@ fn search_this_machine(root: &Path, ids: &[&str]) -> io::Result<Vec<PathBuf>> {
     Ok(prefer_below(&root.join(parent.trim_start_matches('/')), &search(root, ids)?))
 }
 
-/// An app has the same id on all radiators. Where several share a kernel, each has its own group below its `parent`.
+/// Drops each found group that has a namesake below `parent`. An app has the same id on all radiators, and where
+/// several share a kernel, each has its own group for the app below its own `parent`.
 fn prefer_below(parent: &Path, found: &[PathBuf]) -> Vec<PathBuf> {
     let is_own = |group: &PathBuf| group.starts_with(parent);
     let has_own_namesake =

@@ -1,5 +1,5 @@
-//! Keeps clients from a service whose volume has failed. A program may confirm what it could not store: Dovecot does
-//! so with flags. The daemon ends such a container, but only a moment later.
+//! Keeps clients away from a service whose volume has failed. A program may confirm to a client what it could not
+//! store, as Dovecot does with message flags. The daemon ends such a container, but only a moment later.
 //!
 //! A volume's process holds a lock in the run folder for as long as it serves. It lets go before the first request
 //! fails, and the kernel does so if the process is killed. The ingress checks the locks before each chunk of data.
@@ -35,6 +35,7 @@ pub fn clear(run_dir: &Path) -> io::Result<()> {
 pub struct VolumeLock(File);
 
 impl VolumeLock {
+    /// Takes the lock of a volume for an epoch, and deletes that volume's earlier lock files.
     pub fn take(run_dir: &Path, service: &str, epoch: u64, volume: &str) -> io::Result<Self> {
         make_dir(&folder(run_dir))?;
         for earlier in files(run_dir, |name| name.rsplit('.').next() == Some(volume))? {

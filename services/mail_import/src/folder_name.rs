@@ -1,4 +1,5 @@
-//! What a folder from elsewhere is called here. Names have `/` between their levels.
+//! Translates the folder names of another server or an export into names for the home's own server. These have `/`
+//! between their levels.
 
 use thermidor_imap::ListedFolder;
 use thermidor_model::restore_part::escape_level;
@@ -10,7 +11,8 @@ pub const ARCHIVE: &str = "Archive";
 /// The longest name, in bytes as it is stored. A folder is a directory, and has its whole path as its name.
 const NAME_MAX: usize = 240;
 
-/// Our folder, its special use, and the names that it has where no use is given, in lower case.
+/// For each special folder: our name, its IMAP special-use attribute, and the names in lower case by which it is
+/// recognised where that attribute is missing.
 const SPECIAL: [(&str, &str, &str); 6] = [
     (INBOX, "\\inbox", "inbox|boîte de réception|posteingang|recibidos|posta in arrivo|postvak in"),
     (

@@ -15,8 +15,8 @@ use tracing::warn;
 const FAILURES_MAX: u32 = 5;
 /// The most folders of a source. Each has its position in the home's state.
 const FOLDERS_MAX: usize = 5000;
-/// Numbers of messages at which a server may cut a folder without any sign: a setting at Gmail, always at Yahoo and
-/// AOL.
+/// Message counts at which a server may silently stop showing more of a folder. At Gmail that is a setting; Yahoo and
+/// AOL always do it.
 const GMAIL_CUTS: [u32; 4] = [1000, 2000, 5000, 10_000];
 const OTHER_CUTS: [u32; 2] = [10_000, 100_000];
 
@@ -28,9 +28,11 @@ struct SourceFolder {
     name: String,
     /// The folder's name in the account that takes the mail in.
     target: String,
+    /// Whether the folder only shows messages that are in other folders too, like Gmail's "All Mail".
     is_view: bool,
 }
 
+/// A round that is under way.
 pub struct ImapCopy {
     source: ImapSession,
     own: OwnMailbox,
@@ -76,7 +78,7 @@ impl ImapCopy {
         Ok(Some(Self { source, own, round: format!("{job}/{}", progress.round), folders, unread: None }))
     }
 
-    /// Copies some messages, and returns whether the round goes on. `progress` is right after an error too.
+    /// Copies some messages, and returns whether the round goes on. `progress` is kept correct even if this fails.
     pub async fn step(&mut self, progress: &mut ImportProgress) -> Result<bool, ImportError> {
         let Some(folder) = self.folders.last().cloned() else {
             progress.rounds += 1;
@@ -85,6 +87,8 @@ impl ImapCopy {
         let position = progress.folders.entry(folder.name.clone()).or_default();
         let copied = self.copy_group(&folder, position, &mut progress.counts).await;
 
+        // This mark is noted both in the ledger and in `progress`. If `begin` misses it in the ledger later, the
+        // mailbox was put back to an earlier state.
         let step = rand::random::<u64>();
         self.own.ledger.add(step_mark(step));
         self.own.ledger.save().await?;
@@ -300,6 +304,7 @@ fn gmail_mark(metadata: &MessageMetadata) -> Option<LedgerMark> {
     Some(LedgerMark::new("gmail", metadata.gmail_id.as_ref()?.as_bytes(), &metadata.size.to_string()))
 }
 
+/// Passes a result through, and counts a broken connection as a failure at this position.
 fn counting_failures<T>(
     result: Result<T, ImportError>,
     position: &mut FolderPosition,

@@ -1,5 +1,7 @@
-//! The marks of all that has been in an account while imports ran. They are kept as messages in a folder of the
-//! probe's mailbox: on the volume and in its backups, in reach of every radiator, and out of people's sight and quota.
+//! The ledger remembers, as hashes called *marks*, which messages have been in an account while imports ran.
+//!
+//! Each save appends one message, a *page*, to a folder in the mailbox of the mail probe's account. So the ledger is
+//! on the volume and in its backups, in reach of every radiator, and out of people's sight and quota.
 
 use super::ImportError;
 use super::folder_name::INBOX;
@@ -102,7 +104,8 @@ impl ImportLedger {
         Ok(())
     }
 
-    /// Applies a line of a saved page. Unknown lines are the header, or come from a later version.
+    /// Applies a line of a saved page: `m MARK`, or `f UIDVALIDITY UID FOLDER` for an entry of `marked`. Other lines
+    /// are the page's header, or come from a later version.
     fn read_line(&mut self, line: &str) {
         match line.splitn(4, ' ').collect::<Vec<_>>()[..] {
             ["m", mark] => self.marks.extend(u128::from_str_radix(mark, 16).ok().map(LedgerMark)),

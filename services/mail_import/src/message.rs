@@ -1,4 +1,5 @@
-//! A message on its way: its header fields, what tells it from others, and the form in which IMAP takes it.
+//! A message that is being imported: its header fields, the fingerprint that tells it from others, and its arguments
+//! for IMAP's APPEND.
 
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimeParser;
@@ -23,7 +24,7 @@ const BOOKKEEPING: [&str; 13] = [
     "content-length",
 ];
 
-/// Every message has one of these or a date, also a draft.
+/// Header fields that show a text to be mail. Every message, even a draft, has one of these or a date.
 const MAIL_FIELDS: [&str; 11] = [
     "from",
     "sender",
@@ -51,7 +52,8 @@ pub struct OldMessage {
     pub bytes: Vec<u8>,
     /// The folder that earlier releases chose for it, if that is another one.
     pub former_folder: Option<String>,
-    /// The fingerprint of what earlier releases stored for it, if they took the next messages for a part of it.
+    /// The fingerprint of what earlier releases stored, if they mistook the next messages in the mbox for part of this
+    /// one.
     pub former_print: Option<[u8; 32]>,
 }
 

@@ -1,4 +1,5 @@
-//! The account that takes old mail in, each message once. Messages are told apart by their whole text.
+//! The account on the home's own server into which old mail is imported, each message once. Messages are told apart by
+//! their whole text, and remembered as marks in the `ImportLedger`.
 //!
 //! Opening it marks every message in the account that has no marks yet. That finds those that were stored just before
 //! a crash, wherever they were moved since.
@@ -203,7 +204,9 @@ impl OwnMailbox {
         Ok(stored)
     }
 
+    /// Whether the message has to be stored, by the rules of [`Self::offer`].
     fn is_new(&self, digest: &[u8], message: &OldMessage, round: Option<&str>) -> bool {
+        // An earlier release may have stored it in another form or in another folder.
         let former = [
             message.former_print.map(|former| marks(&former, "")[0]),
             message.former_folder.as_deref().map(|former| marks(digest, former)[1]),
@@ -286,7 +289,8 @@ impl OwnMailbox {
         }
     }
 
-    /// Whether a tenth of the quota is free, and yet too little for this message.
+    /// Whether more than a tenth of the quota is free, and yet too little for this message. Then only the message is
+    /// refused; otherwise the mailbox counts as full.
     async fn is_too_large_for_quota(&mut self, bytes: usize) -> Result<bool, ImportError> {
         let answer =
             self.session.run_command("GETQUOTAROOT INBOX").await.and_then(|answer| answer.all("QUOTA"));

@@ -53,8 +53,8 @@ impl LeaderView {
         state.volumes.iter().filter_map(known).collect()
     }
 
-    /// Returns the size of a volume's device, if it can't grow to the declared size. The device is as long as the
-    /// active replica; while none is active, every replica has to be known.
+    /// Returns the size of a volume's device, if it can't grow to the declared size. The device has the size of the
+    /// active replica. While none is active, it is that of the largest, provided that all report that they can't grow.
     pub(super) fn undersized_bytes(&self, name: &str, volume: &Volume) -> Option<u64> {
         let bytes = |node: &NodeId| Some(self.reports.get(node)?.replicas.get(name)?.not_grown_bytes);
         let known = |node| bytes(node).filter(|bytes| *bytes > 0);

@@ -14,7 +14,7 @@ use thermidor_model::{Problem, ProblemCode, State};
 use thermidor_network::{Arrival, BRIDGES, Frontend, HostFirewall, Protocol, port_range_texts};
 use thermidor_services::recipe::publications::{PortKind, publications};
 
-/// The ports of volumes. The first stands for all of them, and a household needs no more than these.
+/// The ports of volumes; a household needs no more than these. Only the first is checked, and it stands for all.
 const VOLUME_PORTS: RangeInclusive<u16> = 7500..=7599;
 
 /// An address from the first subnet that services get.
@@ -147,7 +147,7 @@ impl NeededPorts {
     }
 }
 
-/// These TCP ports, with all ports of volumes in place of the first.
+/// Returns these TCP ports, with all of `VOLUME_PORTS` added if the first of them is included.
 pub fn with_volume_ports(mut ports: BTreeSet<u16>) -> BTreeSet<u16> {
     if ports.contains(VOLUME_PORTS.start()) {
         ports.extend(VOLUME_PORTS);

@@ -178,8 +178,9 @@ pub fn with_fault(mut record: BackupRecord, error: Option<&PlaceError>) -> Backu
     record
 }
 
-/// Tests a place from this radiator, and claims it for the home unless it has had backups: an empty disk or bucket must
-/// not take the name of a place that has. Without `password` the sealed one is used.
+/// Tests a place from this radiator, and claims it for the home. If the home has had backups under this name, the
+/// place must open as that one instead, so that an empty disk or bucket can't take its name. Without `password` the
+/// sealed one is used.
 pub async fn prepare(
     node: &Node,
     data: &Path,

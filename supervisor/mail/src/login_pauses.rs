@@ -42,7 +42,8 @@ impl LoginPauses {
         Ok(())
     }
 
-    /// Takes back only the last try: people who have an account must not use it to clear their guesses at another.
+    /// Takes back the last try, if its password was not found wrong. Earlier tries still count: people who have an
+    /// account must not use it to clear their guesses at another.
     pub fn take_back(&mut self, client: IpAddr) {
         if let Some((wrong, _)) = self.0.get_mut(&source_of(client)) {
             *wrong = wrong.saturating_sub(1);

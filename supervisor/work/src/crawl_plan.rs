@@ -23,7 +23,7 @@ const EMPTY_RETRY_DELAY_MS: u64 = 24 * FAILED_RETRY_DELAY_MS;
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct CrawlRecord {
-    /// Whether the pause is the thermostat's, not a person's.
+    /// Whether the pause was set by the daemon, for the thermostat or for lack of space, and not by a person.
     pub is_paused_for_heat: bool,
     /// The line of YaCy's settings that names its network.
     network: String,
@@ -45,6 +45,7 @@ pub struct Crawl {
     pub scope: Option<CrawlScope>,
     /// The scopes of all the site's crawls.
     pub scopes: BTreeSet<CrawlScope>,
+    /// The ids under which YaCy knows this crawl.
     handles: Vec<String>,
     /// Where the redirects of the site's address have ended.
     pub first_page: Option<CrawlScope>,
@@ -58,6 +59,7 @@ pub struct Crawl {
     pub has_pages: bool,
     /// The start of the last crawl that has indexed something.
     succeeded_ms: Option<UnixMs>,
+    /// When the site's pages were first deleted, after it had left home.yaml.
     removed_ms: Option<UnixMs>,
     /// When the crawl was last started or found under way, if that was since YaCy's start.
     #[serde(skip)]
@@ -267,7 +269,8 @@ impl CrawlRecord {
         UnwantedPages { within, except, ..UnwantedPages::default() }
     }
 
-    /// A site is deleted twice: at once, and when its last pages have arrived and the other sites' scopes are known.
+    /// Returns what is to be deleted now of the sites that have left home.yaml. A site is deleted twice: at once, and
+    /// when its last pages have arrived and the other sites' scopes are known.
     pub fn removals(&self, sites: &[CrawledSite], status: &CrawlerStatus, now: UnixMs) -> Vec<SiteRemoval> {
         let is_known = sites.iter().all(|site| self.known_scopes(site).is_some());
         let mut all = Vec::new();

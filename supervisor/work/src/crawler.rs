@@ -1,4 +1,5 @@
-//! Steers each YaCy that runs here: starts the crawls of its sites, pauses it in a warm room, and reports its progress.
+//! Steers each YaCy (a search engine) that runs here: starts the crawls of its sites, pauses it in a warm room, and
+//! reports its progress.
 
 use crate::WorkParts;
 use crate::crawl_plan::{CrawlRecord, CrawlYield};
@@ -247,7 +248,8 @@ impl Steering {
         let has_space =
             DiskSpace::of(format!("/proc/{}/root{DATA}", yacy.pid).as_ref())?.free >= FREE_BYTES_MIN;
 
-        // A pause for lack of space ends with that lack, like the thermostat's.
+        // A pause for lack of space is recorded like the thermostat's, so that it too ends by itself. A pause that a
+        // person has set in YaCy is left alone.
         let is_to_pause = !yacy.may_crawl || !has_space;
         let mut is_paused = status.is_paused;
         if is_to_pause && (!is_paused || !has_space) {

@@ -1,4 +1,5 @@
-//! Takes a job's image. It may be a stranger's, so the engine gets only an archive that was written here.
+//! Fetches a job's container image. It may be a stranger's, so the engine gets only an archive that was rewritten
+//! here.
 
 use crate::WorkParts;
 use crate::access::JobOwner;
@@ -70,7 +71,7 @@ fn rewrite(from: impl Read, to: impl Write, bytes_max: u64) -> io::Result<u64> {
     let header = |kind, mode: u32, size| {
         let mut header = tar::Header::new_gnu();
         header.set_entry_type(kind);
-        // The task is neither the owner of a file nor in its group.
+        // The task is neither the owner of a file nor in its group, so others get the owner's read and execute bits.
         header.set_mode(mode & 0o755 | (mode & 0o500) >> 6);
         header.set_size(size);
         header.set_uid(0);
@@ -78,13 +79,14 @@ fn rewrite(from: impl Read, to: impl Write, bytes_max: u64) -> io::Result<u64> {
         header
     };
 
-    // The engine recognises compression by the first bytes.
+    // The engine recognises compression by the first bytes, so the first entry is ours and not the stranger's.
     out.append_data(&mut header(EntryType::Directory, 0o755, 0), "work", io::empty())?;
     each_entry(from, |entry| {
         let kind = entry.header().entry_type();
         let path = entry.path()?.into_owned();
         let size = if kind == EntryType::Regular { entry.size() } else { 0 };
 
+        // Unpacking may also create the folders above an entry, so each name that the last path did not have counts.
         let known = path.components().zip(last.components()).take_while(|(this, that)| this == that).count();
         let new_names = (path.components().count() - known).max(1) as u64;
         bytes = bytes.saturating_add(size).saturating_add(FILE_OVERHEAD_BYTES * new_names);

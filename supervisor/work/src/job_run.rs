@@ -1,4 +1,5 @@
-//! This radiator's part of one job: as many sandboxes as the wanted heat has cores, and the account of what they use.
+//! This radiator's part of one job. It runs as many sandboxes as it takes to make the wanted heat, and accounts for
+//! the processor time and energy that they use.
 
 use crate::access::Refused;
 use crate::lane::{self, Room};
@@ -20,11 +21,13 @@ const TERMS_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// After so long without a report, the server has given the tasks to others.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// How long tasks are kept in a warm room: at most, and while another radiator would run them.
+/// How long paused tasks are kept while the room wants no heat. The shorter limit holds while another radiator would
+/// run them.
 const PAUSE_MAX: Duration = Duration::from_secs(12 * 3600);
 const PAUSE_MAX_IF_WANTED: Duration = Duration::from_secs(600);
 
-/// A friend's tasks make no heat if they use less than this share of their quota, or of a core, for so long.
+/// A friend's tasks count as idle if they use less than this share of their quota, or of one core if that is less. The
+/// job is given up here after `IDLE_TIMEOUT` of that.
 const IDLE_SHARE: f64 = 0.1;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1800);
 
@@ -118,6 +121,7 @@ impl JobRun {
         let mut heated = began;
         let mut idle_watch = IdleWatch { checked: began, checked_ns: 0, computed: began };
 
+        // Each turn starts at most one sandbox, so the turn's number also serves as the sandbox's.
         for number in 0.. {
             let share = self.count_usage();
             if !share.is_paused() {
@@ -147,6 +151,7 @@ impl JobRun {
                 self.record_end(number, ended)?;
             }
 
+            // A crash is reported at once, unless the last report has failed.
             if last_request.elapsed() > REPORT_INTERVAL
                 || (!self.crashes.is_empty() && last_response >= last_request)
             {

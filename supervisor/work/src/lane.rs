@@ -1,4 +1,5 @@
-//! A lane asks for work while the thermostat gives it cores, and runs one job at a time.
+//! A *lane* runs jobs of one kind, one job at a time: the home's jobs that wait for heat to be wanted, friends' jobs,
+//! or the home's jobs that run anyway. It asks for work while the thermostat gives it cores.
 
 use crate::WorkParts;
 use crate::access::{JobOwner, Refused, Unreached};
@@ -281,7 +282,7 @@ impl LaneRunner {
 
     /// Returns whom to ask for work, in order, and the room that the jobs of each may use.
     async fn owners_in_turn(&self, state: &State) -> anyhow::Result<Vec<(JobOwner, Room)>> {
-        // The disk stays below the mark at which the home warns.
+        // An eighth of the disk is left free, so that it stays below the level at which the home warns.
         let space = DiskSpace::of(&self.parts.paths.data)?;
         let disk = space.free.saturating_sub((space.free + space.used) / 8);
         let here = Room { memory: total_memory() / 3, disk };

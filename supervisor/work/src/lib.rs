@@ -1,7 +1,7 @@
 //! Finds useful work for the heat: the tasks of jobs, at home and for friends, and the crawls of YaCy.
 //!
 //! Each `lane` takes one job at a time from a server of jobs ([`access`]), and runs its tasks in sandboxes.
-//! `friends_door` lets friends work on this home's jobs. `crawler` steers YaCy, and [`yacy_stop`] shuts it down.
+//! `friends_listener` lets friends work on this home's jobs. `crawler` steers YaCy, and [`yacy_stop`] shuts it down.
 //!
 //! ```no_run
 //! use thermidor_work::{WorkParts, spawn_workers};

@@ -1,4 +1,5 @@
-//! One sandbox, from its start to its end: it is joined to the job's manager, and takes one task after another.
+//! One sandbox, from its start to its end: a container that is connected to the job's manager on the server of jobs,
+//! and takes one task after another from it.
 
 use crate::WorkParts;
 use crate::access::{JobOwner, JobsConnection};
@@ -18,7 +19,7 @@ use tokio::io::AsyncWriteExt;
 /// The longest line that is kept from a sandbox's log, in bytes.
 const LINE_MAX: usize = 300;
 
-/// The engine learns a moment later why a container has ended.
+/// How long to wait after a container has ended, because the engine learns why only a moment later.
 const EXIT_STATUS_DELAY: Duration = Duration::from_millis(500);
 
 /// A job that a lane has taken. Its run and all its sandboxes share this.
@@ -31,7 +32,7 @@ pub struct TakenJob {
     pub worker: RadiatorName,
 }
 
-/// What a sandbox has written to standard error.
+/// What a sandbox has written to standard error. The lines `begin N` and `end N` tell which task is running.
 #[derive(Debug, Default)]
 struct SandboxLog {
     unfinished: Vec<u8>,

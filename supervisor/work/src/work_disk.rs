@@ -40,7 +40,7 @@ impl WorkDisk {
             .arg(&image))
         .await?;
 
-        // Zeroing the tables of inodes later would give the reserved space back.
+        // `noinit_itable`: if the kernel zeroed the inode tables later, that would give the reserved space back.
         run(Command::new("mount").args(["-o", "loop,nodev,nosuid,noinit_itable"]).arg(&image).arg(&disk.0))
             .await?;
         Ok(disk)

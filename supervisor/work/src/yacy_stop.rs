@@ -22,8 +22,8 @@ const LAST_GRACE: Duration = Duration::from_secs(5);
 /// How often the wait checks whether YaCy has ended.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Asks YaCy to shut down, and waits for its end. Returns what is left of the grace period, or `None` if the service is
-/// no YaCy or has not taken the request.
+/// Asks YaCy to shut down, and waits for its end until only `LAST_GRACE` of the grace period is left. Returns
+/// `LAST_GRACE`, or `None` if the service is no YaCy or has not taken the request.
 pub async fn request_shutdown(
     containers: &Containers,
     service: &ServiceName,

@@ -1,4 +1,5 @@
-//! The primary's events and effects.
+//! The events that the primary's state machine takes, and the effects that it returns. The *shell* is the code around
+//! it, which does the I/O.
 
 use super::super::chunks::{ChunkHashes, Chunks};
 use super::super::local_image::{LocalEffect, LocalEvent};

@@ -12,6 +12,7 @@ use thermidor_model::state::Volume;
 /// timeout. A disk that is only slow would otherwise delay every flush by that timeout.
 const JOIN_TIMEOUT_DIVISOR: u64 = 2;
 
+/// A change of the set that was proposed and is not answered yet: `node` joins or is dropped.
 #[derive(Debug, Clone, Copy, Hash)]
 pub(super) struct Proposed {
     node: NodeId,
@@ -21,7 +22,7 @@ pub(super) struct Proposed {
 }
 
 impl Primary {
-    /// Whether the replica is in the set, or perhaps is.
+    /// Whether the replica is in the set, or may be because its addition was proposed and the result is not known.
     pub(super) fn is_member(&self, node: NodeId) -> bool {
         self.config.in_sync.contains(&node) || self.maybe_in.is_some_and(|(maybe, _)| maybe == node)
     }
@@ -50,9 +51,10 @@ impl Primary {
         })
     }
 
-    /// Whether a replica is to blame for an answer that it has owed since then. A lease that was asked for meanwhile
-    /// shows that the network has worked. Without that proof, a primary would ask to drop all members when the switch
-    /// fails, and the request could take effect when the links are back.
+    /// Whether a replica is to blame for an answer that it has owed since `since_ms`. It is only if a lease that was
+    /// asked for meanwhile was granted, which shows that the network has worked. Without that proof, a primary would
+    /// ask to drop all members when the network switch fails, and the request could take effect when the links are
+    /// back.
     fn is_overdue(&self, peer: &Peer, since_ms: u64, timeout_ms: u64) -> bool {
         let since_ms = since_ms.max(peer.grace_until_ms);
         let renewed_ms = self.lease_until_ms.saturating_sub(self.limits.lease_ms);
@@ -108,6 +110,8 @@ impl Primary {
         }
     }
 
+    /// Updates the peers after the set has changed from `before`. An incomplete replica outside the set is told that
+    /// its image is torn.
     fn set_changed(&mut self, before: &BTreeSet<NodeId>) {
         let version = self.config.set_version;
         self.maybe_in = self.maybe_in.filter(|(_, set_was)| version == *set_was);
@@ -167,8 +171,8 @@ impl Primary {
         }
     }
 
-    /// Flushes start to wait for each replica that lacks nothing more and was not slow, so that it has the last flush
-    /// too.
+    /// Makes flushes wait for each replica outside the set that lacks nothing more and was not slow, so that it has
+    /// the last flush too when it joins.
     fn await_ready_replicas(&mut self) {
         let join_timeout_ms = self.limits.flush_timeout_ms / JOIN_TIMEOUT_DIVISOR;
         let nodes: Vec<NodeId> = self.peers.keys().copied().collect();

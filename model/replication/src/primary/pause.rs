@@ -20,7 +20,8 @@ impl Primary {
         self.paused_since_ms.is_some()
     }
 
-    /// Sets the time. A pause does not use up the wait for members that may have later writes.
+    /// Sets the time. During a pause the deadline for members that may have later writes moves along, so that the
+    /// pause does not use up their time.
     pub(super) fn advance_clock(&mut self, now_ms: u64) {
         let passed_ms = now_ms.saturating_sub(self.now_ms);
         if self.is_paused() && self.waits_for_members() {
@@ -41,6 +42,7 @@ impl Primary {
         }
     }
 
+    /// Ends a pause: sends the replies that were held back, and gives the members time to reconnect.
     fn resume(&mut self, paused_since_ms: u64) {
         let kept = self.kept_replies.drain(..);
         self.out.extend(kept.map(|request| PrimaryEffect::Reply { request, ok: true }));

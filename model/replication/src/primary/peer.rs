@@ -16,8 +16,8 @@ pub(super) struct Peer {
     pub stream: Option<Stream>,
     /// The replica has acknowledged everything up to this number of this epoch as durable.
     pub durable: u64,
-    /// The highest acknowledged number that is stored there, perhaps only in the page cache. Only a broken rule uses
-    /// it.
+    /// The highest acknowledged number that is stored there, perhaps only in the page cache. It is used only when a
+    /// test switches off `Rules::resume_from_durable`.
     pub received: u64,
     /// Whether the replica was in the in-sync set when the epoch began. Then only marked extents can differ.
     pub base_in_set: bool,
@@ -29,6 +29,7 @@ pub(super) struct Peer {
     /// Set if the replica came with writes that the image here has never had, or has lost. Its positions and
     /// checkpoints up to this number are not this primary's.
     pub foreign_seq: Option<u64>,
+    /// When the replica last sent a frame after proving its identity, or else when this peer was created.
     pub heard_ms: u64,
     /// When the replica's session began or last delivered a frame.
     pub alive_ms: u64,
@@ -93,6 +94,7 @@ pub(super) struct SessionProgress {
 #[derive(Debug, Clone, Default, Hash)]
 pub(super) struct Stream {
     pub sent: VecDeque<SentFrame>,
+    /// The bytes of the frames in `sent`.
     pub in_flight: u64,
     /// The part of `in_flight` that is copies.
     pub copying_bytes: u64,
@@ -105,12 +107,15 @@ pub(super) struct Stream {
     pub compare_from: Option<u64>,
     /// Extents whose hashes were requested, and the last number at that time.
     pub asked: Option<(BTreeSet<u64>, u64)>,
+    /// Whether the replica was told that its image is torn: it mixes data of different times until the resync ends.
     pub torn: bool,
+    /// The kind of resync that was chosen for this session.
     pub grade: Option<ResyncMode>,
     /// When the session began.
     pub began_ms: u64,
     /// How many extents were to be resynced when the session began.
     pub initial_extents: u64,
+    /// How many times an extent, or a part of one, was copied in this session.
     pub copied: u64,
     /// The checkpoint at which this session resumed, with its own progress since.
     pub checkpoint: Checkpoint,

@@ -1,5 +1,5 @@
-//! Sessions, and resync: from the ring of recent writes, from the extents that may differ, or by comparing all
-//! extents. The device can be written meanwhile.
+//! The primary's sessions with its replicas, and their resync. A replica catches up from the ring of recent writes,
+//! from the extents that may differ, or by a comparison of all extents. The device can be written meanwhile.
 
 use super::super::checkpoint::{Checkpoint, CheckpointStep};
 use super::super::chunks::Chunks;
@@ -146,8 +146,9 @@ impl Primary {
         }
     }
 
-    /// The image here is older than what another member knows that all had: this disk was put back to an older state,
-    /// or lost what it had acknowledged. It stops serving, and is compared with the others before it counts again.
+    /// Stops serving because the image here lacks writes that, as `node` knows, all members had: this disk was put
+    /// back to an older state, or lost what it had acknowledged. The image is compared with the others before it
+    /// counts again.
     fn yield_to_newer_copy(&mut self, node: NodeId) {
         self.fence(format!(
             "the image here is older than what it had acknowledged; radiator {node} has the later writes"
@@ -234,7 +235,7 @@ impl Primary {
 
         let checkpoint = header.checkpoint.as_ref().filter(|checkpoint| checkpoint.epoch == epoch);
         if !peer.proved && (foreign || checkpoint.is_some()) {
-            // The numbers skip those of an earlier process, so that none of its can pass for one of this primary's.
+            // Skip the numbers that an earlier process has used, so that none of them can pass for this primary's.
             if header.epoch == epoch {
                 self.seq = self.seq.max(header.latest_position().seq);
             }
@@ -261,6 +262,7 @@ impl Primary {
             stream.grade = Some(ResyncMode::Compare);
             stream.compare_from = Some(0);
         } else if header.epoch == epoch {
+            // The replica has followed this epoch, so it lacks only the writes after its position.
             let known = if self.rules.resume_from_durable { peer.durable } else { peer.received };
             let stored_seq = header.durable_seq.max(known);
             if stored_seq >= self.ring_after && !header.torn {
@@ -275,6 +277,8 @@ impl Primary {
                 );
             }
         } else if peer.base_in_set && !header.torn && !behind {
+            // The replica was a member when this epoch began. It lacks this epoch's writes, and may differ in the
+            // extents that either side had marked. Those of this side have the number `TAIL`.
             let tail = |seq: &u64| *seq == TAIL;
             let changed = self.last_change.iter();
             stream.copy_whole(
@@ -291,6 +295,7 @@ impl Primary {
             && self.rules.copy_tail
             && (header.latest_position() >= self.local.header.past.replicas || !self.rules.prove_position)
         {
+            // Images of one line can differ only in this epoch's writes, and in the maps and marks of both sides.
             let changed = self.last_change.iter().filter(|(_, last_seq)| **last_seq != TAIL);
             stream.copy_whole(changed.map(|(extent, _)| *extent));
             let ours = self.local.map().chain(self.local.marks());
@@ -302,10 +307,11 @@ impl Primary {
             stream.compare_from = Some(0);
         }
 
-        // Flushes wait for a member, so its extents are copied at once.
+        // Flushes wait for a member, so its extents are copied at once. Those of other replicas are compared first.
         if !in_set && self.rules.compare_first {
             stream.unknown.extend(std::mem::take(&mut stream.dirty).into_keys());
         }
+
         if let Some(checkpoint) = checkpoint
             && peer.foreign_seq.is_none_or(|foreign_seq| checkpoint.seq() > foreign_seq)
         {
@@ -350,6 +356,7 @@ impl Primary {
         let Some(peer) = self.peers.get_mut(&node) else { return };
         let (Some(session), Some(stream)) = (peer.session, peer.stream.as_mut()) else { return };
 
+        // The resync will bring these extents anyway. It only has to include the chunks that this write changes.
         if op.extents().all(|extent| stream.lacks(extent)) {
             if self.rules.copy_written_pieces {
                 for (extent, chunks) in stream.dirty.range_mut(op.extents()) {
@@ -358,6 +365,8 @@ impl Primary {
             }
             return;
         }
+
+        // A replica that flushes don't wait for has fallen too far behind, so the write is left to a resync.
         if !counted && stream.in_flight > 0 && stream.in_flight + op.payload() > window {
             stream.copy_whole(op.extents());
             if !stream.torn || stream.settle.is_some() {

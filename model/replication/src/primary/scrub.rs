@@ -1,5 +1,7 @@
 //! The search for bit rot. Every member scrubs an extent at the same place in the stream. If they differ, the extent
 //! is scrubbed again while writes to it wait, and wrong data is overwritten with a numbered operation like any other.
+//!
+//! A *pass* goes over all extents once. To *seal* an extent is to store the checksum on which the replicas agree.
 
 pub(super) mod spot_check;
 
@@ -15,7 +17,7 @@ use thermidor_model::scrub::{
 
 /// An extent is reported after this many failed repairs.
 const REPAIR_ATTEMPTS_MAX: u32 = 4;
-/// A pass waits at most so long for marks to go.
+/// How long a pass waits at most for the marks of recent writes to be cleared.
 const MARK_CLEANUP_TIMEOUT_MS: u64 = 1_000;
 /// The scrub of an extent has failed if it has no result after this long. A disk may retry a bad sector for half a
 /// minute.
@@ -37,6 +39,7 @@ struct ExtentScrub {
 #[derive(Debug, Clone, Hash)]
 struct PendingRepair {
     extent: u64,
+    /// The hash that the right data has.
     good: [u8; 32],
     from: NodeId,
     session: u64,
@@ -80,6 +83,7 @@ pub(super) struct Scrub {
     repairing: Option<PendingRepair>,
     /// Extents that no replica has completely, and the replicas that lack the unreadable part.
     pub lost: BTreeMap<u64, BTreeSet<NodeId>>,
+    /// An extent whose local data is known to be damaged. See `PrimaryEvent::Distrust`.
     pub distrusted: Option<u64>,
     own_repairs: u64,
     spot_checks: u64,
@@ -99,7 +103,8 @@ impl Scrub {
         under_way.fold(self.record.next, u64::min)
     }
 
-    /// Whether a pass does more than to scrub an extent from time to time.
+    /// Whether a running pass has more to do than its occasional next scrub: a person has asked for it, or it waits
+    /// for marks to be cleared, or it has suspects.
     pub fn needs_ticks(&self) -> bool {
         self.record.running
             && (self.record.is_requested || self.mark_cleanup.is_some() || !self.suspects.is_empty())
@@ -300,8 +305,9 @@ impl Primary {
         scrub.in_flight.is_empty() && self.next_scrub_ms().is_some_and(|due_ms| self.now_ms >= due_ms)
     }
 
-    /// Before a pass, marks should go as far as nothing is being written: only data that is durable everywhere can be
-    /// sealed. As before detaching, the second flush informs every replica that all have everything.
+    /// Clears as many marks as ongoing writes allow, and returns whether scrubbing may go on. Only data that is
+    /// durable everywhere can be sealed. As before detaching, it takes two flushes: the second informs every replica
+    /// that all have everything.
     fn clear_marks_first(&mut self) -> bool {
         let Some(MarkCleanup { since_ms, flush, is_announced }) = self.scrub.mark_cleanup else {
             return true;
@@ -441,6 +447,8 @@ impl Primary {
         }
     }
 
+    /// Acts on the members' scans of an extent. A first difference only makes the extent a suspect. It is repaired or
+    /// reported if it still differs while writes to it wait.
     fn evaluate(&mut self, extent: u64, pending: ExtentScrub) {
         let mut evidence = self.evidence(extent, &pending.found);
         if self.scrub.distrusted == Some(extent) && compare_scans(&evidence) == Verdict::Undecided {
@@ -519,6 +527,7 @@ impl Primary {
         }
     }
 
+    /// Handles an extent on which all members agree: seals it if that is safe, and closes its finding or its repair.
     fn seal_matching(&mut self, extent: u64, pending: &ExtentScrub, hash: [u8; 32]) {
         self.scrub.distrusted.take_if(|it| *it == extent);
         self.scrub.held = self.scrub.held.filter(|held| *held != extent);

@@ -1,4 +1,5 @@
-//! The secondary: refuses old or foreign primaries, stores in order, makes durable, acknowledges.
+//! The state machine of a secondary replica. It refuses old or foreign primaries, stores writes in order, makes them
+//! durable and acknowledges them. `DESIGN.md` explains the terms: marks, map, line, torn.
 
 mod scrub;
 
@@ -37,7 +38,7 @@ pub enum SecondaryEvent {
     },
 }
 
-/// What the shell has to do, in this order.
+/// What the shell, the code that does the I/O for this state machine, has to do, in this order.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum SecondaryEffect {
     Local(LocalEffect),
@@ -80,8 +81,11 @@ struct PrimaryMap {
 struct Session {
     id: u64,
     epoch: u64,
+    /// Whether [`Frame::Present`] was sent.
     presented: bool,
+    /// Whether [`Frame::Begin`] has arrived.
     begun: bool,
+    /// Whether extents are marked before they are written. They are not from a torn `Begin` until the next flush.
     marking: bool,
     /// An earlier resync was interrupted, and may have lost its record of what it had copied.
     was_torn: bool,
@@ -89,7 +93,9 @@ struct Session {
     begins: u64,
     /// Handles of frames that are not stored yet, with their size, in the order received.
     unstored: VecDeque<(u64, u64)>,
+    /// Handles of frames that are stored while an earlier one is not yet.
     stored_early: std::collections::BTreeSet<u64>,
+    /// How many frames are stored, without a gap, since the session began.
     frames: u64,
     /// How many frames were stored since the last acknowledgement, and their bytes.
     unacked_frames: u64,
@@ -108,6 +114,7 @@ struct Session {
     scrubbing: std::collections::BTreeMap<u64, u64>,
     /// Extents to send once everything before them is stored.
     fetches: VecDeque<(u64, u64)>,
+    /// The handle of the last frame that was received to be stored.
     last_handle: u64,
 }
 
@@ -528,6 +535,7 @@ impl Secondary {
         self.send(id, Frame::Ack { frames, durable });
     }
 
+    /// Starts the disk operations that are ready, and sends or hashes what has waited for earlier writes.
     fn advance(&mut self) {
         let mut out = Vec::new();
         self.local.start_ready(&mut out);

@@ -30,12 +30,14 @@ impl Secondary {
         self.send(id, Frame::Scrubbed { seq, found, holes_after });
     }
 
+    /// Records whether a resync has copied the extent. Such a copy has no vote about which data is right.
     pub(super) fn set_copy(&mut self, extent: u64, is_copy: bool) {
         if self.rules.copies_abstain && extent < self.local.header.size_bytes.div_ceil(EXTENT_BYTES) {
             self.out.push(SecondaryEffect::Local(LocalEffect::SetCopy { extent, is_copy }));
         }
     }
 
+    /// Queues an extent to be sent to the primary once all earlier frames are stored.
     pub(super) fn fetch(&mut self, extent: u64) {
         if !self.check_extent(extent) {
             return;

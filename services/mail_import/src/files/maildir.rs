@@ -1,4 +1,4 @@
-//! The messages of one folder of a Maildir, with what their names say.
+//! Lists the messages of one Maildir folder, with the flags and delivery times that their file names encode.
 
 use jiff::Timestamp;
 use std::path::{Path, PathBuf};
@@ -49,7 +49,7 @@ pub fn list(folder: &Path) -> io::Result<Vec<MaildirMessage>> {
 }
 
 fn flags_in_name(name: &str, keywords: &[(char, String)]) -> Vec<String> {
-    // The colon before `2,` is another sign where a file system has none.
+    // The flags follow `:2,`. The colon is not matched, because it is replaced on file systems that forbid it.
     let info = name.rsplit_once("2,").map(|(_, letters)| letters);
     let letters = info.filter(|letters| letters.chars().all(|c| c.is_ascii_alphabetic()));
 

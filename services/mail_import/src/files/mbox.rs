@@ -57,6 +57,7 @@ pub struct MboxReader<R> {
     lines: u64,
     /// How many bytes have been read.
     offset: u64,
+    /// The separator that begins the next message, once it has been read.
     next: Option<MboxSeparator>,
     /// Messages that are read already, the last one first.
     ready: Vec<MboxMessage>,
@@ -114,7 +115,7 @@ fn content_length(head: &[u8]) -> Option<u64> {
     (!is_foreign && length <= MESSAGE_MAX as u64).then_some(length)
 }
 
-/// Whether a separator or the end of the file follows the first byte.
+/// Whether a body can end with the first byte of `ahead`: a separator or the end of the file follows it.
 fn ends_body(ahead: &[u8]) -> bool {
     let Some(after) = ahead.get(1..) else { return false };
     let rest = after.trim_ascii_start();
@@ -186,6 +187,7 @@ impl<R: BufRead + Seek> MboxReader<R> {
         let mut bytes = Vec::<u8>::new();
         let mut begins_line = true;
         let mut empty_line_bytes = 0;
+        // Each cut is an undated separator within `bytes`, with its index there.
         let mut cuts: Vec<(usize, MboxSeparator)> = Vec::new();
         let mut possible_cut: Option<(usize, MboxSeparator)> = None;
         let mut body_start = None::<BodyStart>;
@@ -232,6 +234,7 @@ impl<R: BufRead + Seek> MboxReader<R> {
             let start = cuts.last().map_or(0, |(at, cut)| at + cut.text.len());
             // The margin keeps a message that was cut off above the limit.
             if bytes.len() - start <= MESSAGE_MAX + CHUNK_MAX as usize {
+                // One `>` of a quoted `From ` line was added by the mbox.
                 let marks = usize::from(begins_line && quoted_from(&chunk).is_some());
                 bytes.extend_from_slice(&chunk[marks..]);
             }

@@ -79,6 +79,7 @@ pub fn read_message(file: &File) -> Result<Vec<u8>, NotAMessage> {
         return Err(NotAMessage::of(&text));
     }
 
+    // A text that is too large keeps its `From ` line, so that it stays above the limit.
     if text.len() <= MESSAGE_MAX {
         text.drain(..text.len() - message.len());
     }

@@ -28,7 +28,7 @@ const MEANINGS: [LabelMeaning; 9] = [
     LabelMeaning::Folder("Junk"),
     LabelMeaning::Nothing,
 ];
-/// The labels in the first columns tell the language.
+/// How many of the first columns of `LANGUAGES` are used to detect the export's language.
 const TELLING_COLUMNS: usize = 2;
 /// Gmail's labels in each language, in lower case, with `;` between columns and `|` between spellings. `*` stands for
 /// any ending.
@@ -109,6 +109,7 @@ fn matches_pattern(name: &str, label: &str) -> bool {
     }
 }
 
+/// Returns the index in `MEANINGS` of a label, if this entry of `LANGUAGES` has it.
 fn column(language: &str, label: &str) -> Option<usize> {
     let label = label.to_lowercase();
     language.split(';').position(|names| names.split('|').any(|name| matches_pattern(name, &label)))

@@ -165,7 +165,8 @@ impl Wording {
     }
 }
 
-/// The command names the snapshot, because later ones have the folder as it is now.
+/// Says why a folder was not restored, and how to get it. The advised command names the snapshot, because later
+/// snapshots have the folder as it is now.
 fn skipped_folder(service: &ServiceName, source: &RestoreSource, folder: &str, reason: Skipped) -> Wording {
     let RestoreSource { friend, snapshot, .. } = source;
     let command =

@@ -115,7 +115,7 @@ pub(super) fn warnings(name: &str, app: Option<&AppLine>) -> Vec<Problem> {
     troubled.map(warning).collect()
 }
 
-/// The warning about an app whose active no longer has one of its devices or paths.
+/// The warning about an app whose active radiator no longer has one of the devices or paths that the app needs.
 pub(super) fn lack_warning(state: &State, leader: &LeaderView, name: &ServiceName) -> Option<Problem> {
     let active = state.active_radiator(name)?;
     let Readiness::Failed(reason) = leader.reports.get(&active)?.images.get(name)? else { return None };

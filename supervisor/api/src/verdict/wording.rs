@@ -41,7 +41,7 @@ pub(super) fn fill_in_defaults(problem: &mut Problem) {
     problem.meaning.get_or_insert_with(|| texts(&problem.code).meaning.to_owned());
 
     let is_in_progress = problem.severity > problem.code.severity();
-    // A standstill without a hint has a cause that is a problem of its own.
+    // A lost quorum that came without a hint has a cause that is reported as a problem of its own.
     if problem.hint.is_none() && !is_in_progress && problem.code != ProblemCode::NoQuorum {
         *problem = with_usual_remedy(problem.clone()).without_command();
     }

@@ -164,6 +164,8 @@ impl Holds {
         Ok(())
     }
 
+    /// Carries out one hold: begins it, reports that through `begun`, and ends it on a request through `end`, after
+    /// `limit`, or when the service leaves this radiator.
     async fn hold_until_end(
         self,
         service: ServiceName,
@@ -252,7 +254,7 @@ impl Holds {
         })
     }
 
-    /// A container that was not seen yet may run.
+    /// Whether the service's container runs, or has not been observed yet and so might.
     fn may_be_running(&self, service: &ServiceName) -> bool {
         self.shared.lock().container(service).is_none_or(|seen| seen.status.running)
     }

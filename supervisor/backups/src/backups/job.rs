@@ -34,14 +34,15 @@ use thermidor_raft::Node;
 use thermidor_transport::DialError;
 use tokio::sync::watch;
 
-/// Time limit for recording the result. Without a majority that is retried until there is one.
+/// Time limit for one attempt to record the result. Without a majority it is repeated, up to `RECORD_ATTEMPTS_MAX`
+/// times.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(10);
 const RECORD_ATTEMPTS_MAX: u32 = 30;
 /// How long a recorded result may take to be applied here. Deciding earlier would repeat the task.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A backup whose snapshot has lasted this long goes on from a new one at once. A shorter life is a failure, so that a
-/// disk on which no snapshot lasts is reported.
+/// If the volume snapshot that a backup reads from is lost after at least this long, the backup goes on from a new one
+/// at once. An earlier loss is a failure, so that a disk on which no snapshot lasts is reported.
 const SNAPSHOT_LIFETIME_MIN: Duration = Duration::from_secs(3600);
 
 /// How often the household is reminded of a link that restic can't store.
@@ -128,6 +129,7 @@ impl BackupJob {
         let (restic, source) = match prepared {
             Ok(prepared) => prepared,
             Err(errors) => {
+                // There is either one error for each friend, or a single one for all of them.
                 for (pair, e) in self.pairs.into_iter().zip(errors.iter().cycle()) {
                     let was = pair.current_record(state);
                     let record = failed(&was, FailureEnds::ByItself, format!("{e:#}"));
@@ -283,6 +285,7 @@ pub(super) struct JobContext<'a> {
 }
 
 impl JobContext<'_> {
+    /// Runs the task at one friend, and records the result.
     async fn serve(&self, pair: PairTask) {
         let subject = &pair.subject;
         let friend = &pair.friend;
@@ -302,6 +305,7 @@ impl JobContext<'_> {
         }
 
         let mut record = Box::pin(self.run_at_friend(&pair, &was)).await;
+        // The backup may have failed because the volume snapshot that it read from was lost.
         if let Some(source) = self.source.filter(|source| record.made != Some(source.taken))
             && let Some(loss) = source.loss().await
         {
@@ -396,7 +400,8 @@ impl JobContext<'_> {
             Subject::Service(_) => source.content(state),
         };
 
-        // Whoever asks for a backup may rely on a new one, as an update does. The home's hash leaves out what may
+        // A scheduled backup of an unchanged service only confirms the last one. Whoever asks for a backup may rely on
+        // a new one, as an update does. The home itself is always sent, because its hash leaves out changes that may
         // wait.
         let is_scheduled = pair.task == Task::Backup && !pair.is_requested;
         if is_scheduled
@@ -427,8 +432,8 @@ impl JobContext<'_> {
         let mut record = if pair.task == Task::Repair {
             repair(node, vault_job, &files, was).await
         } else if is_restoring || connection.spread().is_some_and(|server| !server.may_prune()) {
-            // The backup that is being restored may have expired, and what is deleted could return with an absent
-            // friend.
+            // Nothing is deleted here: the backup that is being restored may have expired, and what is deleted from a
+            // spread backup could return with an absent friend.
             vault_job.back_up_files(&files, was, unix_ms).await
         } else {
             vault_job

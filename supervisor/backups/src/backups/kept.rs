@@ -1,4 +1,5 @@
-//! Protects backups from expiry: keeps the last one before a sharp shrinking, and names the last one before a rescue.
+//! Protects backups from expiry: keeps the last one before a backup that has shrunk sharply, and looks up the last one
+//! before a rescue so that an event can name it.
 
 use thermidor_backup::job::{JobError, VaultJob};
 use thermidor_backup::restic::Snapshot;
@@ -43,7 +44,8 @@ pub(super) fn before_shrinking(
     Some(Command::KeepBackups { service: service.clone(), order })
 }
 
-/// A rescued home can't know its last backup at a place. The first backup after the rescue looks it up.
+/// Records an event that names the last backup before a rescue. A rescued home can't know which one that is at a
+/// place, so the first backup after the rescue looks it up.
 pub(super) async fn name_backup_before_rescue(
     node: &Node,
     state: &State,

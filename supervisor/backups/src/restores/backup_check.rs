@@ -1,5 +1,8 @@
-//! Queries the places about a service that is held after a rescue or a promotion. `State::backup_verdict` decides what
-//! their responses mean.
+//! After a rescue or a promotion, a service may be held because a backup could be newer than its replica. This module
+//! asks the backup places about that, and `State::backup_verdict` decides what their responses mean.
+//!
+//! It also gathers what a rescue and a promotion need to know: the last contact with the leader, and the positions of
+//! replicas.
 
 use super::find_snapshot::source_of;
 use super::friend_backups::{BackupPlace, ReadPurpose};
@@ -103,7 +106,7 @@ impl Restores {
             let Some(check) = state.backup_check(&service) else { return };
             let verdict = self.verdict(&state, &service, check).await;
 
-            // Only a place that is away may change the verdict.
+            // Of the recorded questions, only one about a place that could not be asked may go away without a person.
             let is_recorded = check.question.clone().map(BackupVerdict::Ask).as_ref() == Some(&verdict);
             let waits_for_a_person =
                 is_recorded && !matches!(verdict, BackupVerdict::Ask(Question::Unasked { .. }));
@@ -200,7 +203,7 @@ impl Worker for LeaderContactRecorder {
     }
 }
 
-/// Asks a radiator where its replicas of these volumes are.
+/// Asks a radiator for the positions (epoch and write number) of its replicas of these volumes.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct ShowPositions(Vec<VolumeName>);
 

@@ -1,5 +1,6 @@
-//! Hides a restore's folders from the service's container by covering them there. While the container starts they are
-//! covered on the machine too, since it has no mounts of its own before that.
+//! Hides a restore's folders from the service's container by *covering* them there: an empty file system is mounted on
+//! each. While the container starts they are covered on the machine too, since it has no mounts of its own before
+//! that.
 
 use super::Restores;
 use super::stages::{Place, finish_exchanges, places, renew_rewound_mail};
@@ -22,7 +23,7 @@ const PAUSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often work is repeated at once because starts were in its way.
 const REPEATS_MAX: u32 = 3;
 
-/// While this is held the service does not start. It counts the starts that have covered something.
+/// While this guard is held, the service does not start. Its value grows with each start that covers a folder.
 pub(super) type NoStart = OwnedMutexGuard<u64>;
 
 /// Starts a service's container, on files that are not half moved and with the folders of its restore covered.
@@ -158,7 +159,8 @@ impl Restores {
             return place.run(restore::staging).await.map(drop);
         }
 
-        // The container may hold open what it could see. For the same reason it must not run before the cover is on.
+        // The container may hold open files of a folder that it could see, so that folder is discarded. For the same
+        // reason the container must not run until the new one is covered.
         place.run(restore::discard_restored).await?;
         let pausing = async {
             PausedCgroup::begin(Some(&self.paths.run), cgroup_of(pid)?.folder(), PAUSE_TIMEOUT).await

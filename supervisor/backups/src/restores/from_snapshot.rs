@@ -12,7 +12,8 @@ use thermidor_volume::host_path::copy_folder;
 use tokio::sync::OwnedMutexGuard;
 
 impl Restores {
-    /// Waits until a service that is held has its volumes and has stopped. It does not start while the result is kept.
+    /// Waits until a service that is held has its volumes and has stopped. The service can't start until the returned
+    /// guard is dropped.
     pub async fn wait_until_stopped(
         &self,
         state: &State,
@@ -29,7 +30,8 @@ impl Restores {
             if is_still() {
                 let no_start = self.no_start(state, service).await?;
                 if is_still() {
-                    // No epoch is 0: the next version does not inherit the crashes of this one.
+                    // No real epoch is 0, so this resets the count: the next version does not inherit the crashes of
+                    // this one.
                     self.shared.lock().reset_backoff(service, 0);
                     return Ok(no_start);
                 }
@@ -40,7 +42,7 @@ impl Restores {
     /// Puts the files of a mounted snapshot beside a volume's present ones, which stay as they are.
     pub async fn stage_snapshot(&self, volume: &VolumeName, snapshot: PathBuf) -> anyhow::Result<()> {
         let place = Place::of(&self.paths, volume);
-        // The thread ends once this attempt is given up.
+        // The blocking thread holds only a weak reference to `attempt`, and so notices when this future is dropped.
         let attempt = Arc::new(());
         let wanted = Arc::downgrade(&attempt);
         let from = snapshot.clone();

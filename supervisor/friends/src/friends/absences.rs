@@ -21,7 +21,8 @@ impl Absences {
         }
     }
 
-    /// A problem that the home has already reported goes on, even if this radiator has only just begun to check.
+    /// Returns a problem for each friend that lends space and has been away for long enough. A problem that the home
+    /// has already reported goes on, even if this radiator has only just begun to check.
     pub fn problems(&self, state: &State, now: Instant) -> Vec<Problem> {
         let mut problems = Vec::new();
         for (friend, (since, reason)) in &self.0 {

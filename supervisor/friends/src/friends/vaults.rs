@@ -1,4 +1,5 @@
-//! The home's vault on this radiator: receives the guests that it forwards, and records what it reports about friends.
+//! The daemon's side of the home's vault, the service that stores friends' backups. It receives the *guests* that the
+//! vault forwards, which are homes that want to pair, and records what the vault reports about friends.
 
 use super::pairing::receive_guest;
 use super::vault_of;
@@ -46,7 +47,7 @@ const GUESTS_MAX: usize = 4;
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
-/// A friend that sends no backup for longer causes a warning here, because it may have gone unnoticed over there.
+/// A friend that sends no backup for longer than this causes a warning here, because nobody there may have noticed.
 const QUIET_MS: u64 = 7 * DAY_MS;
 
 /// The warning about a friend that has stopped sending backups. `newest` is when its newest backup arrived.

@@ -1,4 +1,5 @@
-//! Opens the tie-breaker's place over this radiator's own connection, with what is on its own disk.
+//! Opens the tie-breaker's place and keeps it open as a [`Ballot`]. That takes only this radiator's own connection and
+//! what is on its own disk.
 
 use crate::friends::transport_identity;
 use crate::friends::vault_connection::{confirmed_friend, pinned_key};
@@ -16,8 +17,8 @@ use thermidor_model::place_address::PlaceKind;
 use thermidor_model::tie_breaker::TiePlace;
 use thermidor_raft::Node;
 
-/// The random nonce of a round keeps its files secret. The home's keys and its kit can't serve, because the two
-/// radiators don't replace them at the same moment.
+/// This key can be a constant, because the random nonce of a round keeps its files secret. The home's keys and its
+/// recovery kit can't serve as the key, because the two radiators don't replace them at the same moment.
 const KEY: [u8; 32] = *b"the tie-breaker of a home of two";
 
 /// How many places stay open: the declared place, the place of the last round, and one that is being tested.

@@ -1,4 +1,4 @@
-//! Claims the round when the partner is missed, and tells the home about the takeover.
+//! Claims the tie-breaker's round when the other radiator falls silent, and records the takeover as an event.
 
 use super::decisions::Watch;
 use super::{TieBreaker, has_stand_in, notes};

@@ -1,5 +1,8 @@
-//! A radiator's share in the tie-breaker. One worker talks to the place while all is well, and another claims the round
-//! when the partner is missed, so a claim never waits for a probe.
+//! A radiator's part in the tie-breaker: a backup place or friend that decides which of two radiators goes on when
+//! they lose each other. Both try to *claim* the open *round* there, and at most one wins.
+//!
+//! One worker talks to the place while all is well, and another claims the round when the other radiator, the
+//! *partner*, falls silent. So a claim never waits for a probe.
 
 mod ballots;
 mod claim;
@@ -107,7 +110,7 @@ impl TieBreaker {
     }
 }
 
-/// Whether a round's stand-in is among the voters, which means that the round is armed.
+/// Whether a round's stand-in, a voter without a process, is among the voters. That means that the round is armed.
 fn has_stand_in(leadership: &Leadership) -> bool {
     leadership.voters.iter().any(|voter| round_of(*voter).is_some())
 }

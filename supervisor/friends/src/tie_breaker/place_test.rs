@@ -24,7 +24,7 @@ const BATCH_SIZE: usize = 5;
 
 const STEP_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// How long a share's list may come from a cache.
+/// How long a network share may answer with a directory listing from its cache.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
 const SETTLE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -155,7 +155,7 @@ fn named_place(home: &HomeSpec) -> Option<TiePlace> {
     })
 }
 
-/// A share decides by creating a file, so its lists may be late.
+/// Whether the place is a mounted folder. There a round is decided by creating a file, so its listings may lag.
 fn is_share(place: &TiePlace) -> bool {
     matches!(place, TiePlace::Own { spec, .. } if matches!(spec.address.kind(), PlaceKind::Folder(_)))
 }

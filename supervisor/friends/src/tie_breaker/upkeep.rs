@@ -1,4 +1,4 @@
-//! The work at the place while nobody is missed: probes, a round's preparation, and what is left of earlier rounds.
+//! The routine work at the tie-breaker's place: probing it, preparing rounds, and deleting the files of earlier ones.
 
 use super::TieBreaker;
 use super::claim::partner_of;
@@ -146,6 +146,8 @@ impl TieBreaker {
                 round_state = ballot.inspect(round).await?;
             }
 
+            // A missing round is waited for only if it may not have been prepared yet. Otherwise it can't be used any
+            // more.
             let was_there = chore != Chore::Await || situation.tie.is_some_and(|(it, _)| it == round.number);
             match round_state {
                 RoundState::Ready => self.record(|findings| findings.ready = Some(round.number)),

@@ -40,7 +40,8 @@ pub(super) fn read(
     Ok(Some(pair))
 }
 
-/// Returns the account that Caddy uses with these settings and its URL, or `None` if it has none. This function blocks.
+/// Returns the account that Caddy uses with these settings and its URL, or `None` if it has none. `thefts` counts the
+/// thefts after which the keys were replaced. This function blocks.
 pub(super) fn account(
     volume: &Path,
     below: &Path,
@@ -48,7 +49,8 @@ pub(super) fn account(
     thefts: u64,
 ) -> anyhow::Result<Option<(AcmeAccount, String)>> {
     let Some(data) = OpenFolder::open(volume)?.folder(below.join("."))? else { return Ok(None) };
-    // Until the container has left this mark, the account there may be the stolen one.
+    // After a theft the container deletes the account, and then creates this file. Until then the account there may be
+    // the stolen one.
     let is_secret = thefts == 0 || data.metadata(format!("theft-{thefts}"))?.is_some();
     let Some(issuers) = data.folder("caddy/acme")? else { return Ok(None) };
     if !is_secret {

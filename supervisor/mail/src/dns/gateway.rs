@@ -15,7 +15,8 @@ pub(super) async fn addresses(gateway: &MailGateway, resolver: &Resolver) -> Res
     of_gateway(gateway, resolver).await.map_err(|e| e.to_string())
 }
 
-/// Whether mail is to arrive at the gateway. Addresses that a person has given may be another machine's.
+/// Whether mail is to arrive at the gateway. If a person has given mail's addresses, one of them must be the
+/// gateway's, since they may be another machine's.
 pub(super) async fn receives(
     settings: &MailSpec,
     gateway: Option<&MailGateway>,
@@ -37,6 +38,6 @@ pub(super) async fn greeting_through(parts: &MailParts, server: SocketAddr) -> R
         let connected = async { Dialer::new(access)?.connect_mail(server.ip()).await };
         connected.await.map_err(|error| io::Error::other(format!("the gateway {name} {error}")))
     };
-    // The future is boxed, or each check that may take this way would need room for a handshake.
+    // The future is boxed, or the future of every check that may call this would be large enough for a handshake.
     greeting::over(server, Box::pin(connecting)).await
 }

@@ -1,4 +1,4 @@
-//! The ways into an old mailbox and into an account of the home's own server.
+//! The logins that an import needs: to the old mailbox, and to an account of the home's own server.
 
 use crate::config::{import_password, probe_password};
 use anyhow::Context as _;

@@ -1,5 +1,6 @@
-//! Takes the forms of mail's page from the web server, at a socket in that server's folder. Anybody in the internet can
-//! send them, so their size, their time and their number are bounded.
+//! Receives the forms of mail's web page, on which people change their password or get an app password. The web server
+//! passes them to a socket in its folder. Anybody on the internet can send them, so their size, their time and their
+//! number are bounded.
 
 mod connection;
 mod forms;
@@ -45,7 +46,7 @@ impl FormServer {
         Self { states: parts.node.state(), parts, server: None, socket: None, accepted: None }
     }
 
-    /// Starts a task for the accepted connection. A round without one opens the socket.
+    /// Starts a task for the accepted connection. If none was accepted, it opens the socket instead.
     fn serve(&mut self, folder: &Path) -> io::Result<()> {
         let Some(accepted) = self.accepted.take() else {
             let listener = listen(folder)?;
@@ -130,7 +131,7 @@ fn server_here(state: &State, me: NodeId) -> Option<&ServiceName> {
 
 fn listen(folder: &Path) -> io::Result<UnixListener> {
     fs::create_dir_all(folder)?;
-    // The whole path may be longer than a socket's can be.
+    // The socket is bound through the open folder, because its whole path may be too long for a socket address.
     let held = OpenFolder::open(folder)?;
     let path = held.entry(FORM_SOCKET);
     durable_file::remove_if_there(&path)?;

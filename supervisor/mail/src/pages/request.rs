@@ -43,6 +43,7 @@ impl PostedForm {
         Some(Self {
             path: head.uri.to_string(),
             host: site.split(':').next()?.to_owned(),
+            // An IPv6 address may end with a zone, as in `%eth0`.
             client: header("x-real-ip")?.split('%').next()?.parse().ok()?,
             fields: url.query_pairs().into_owned().collect(),
         })

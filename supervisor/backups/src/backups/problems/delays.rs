@@ -45,6 +45,8 @@ pub fn allowed_age(schedule: &BackupSchedule, known: &Records, now: UnixMs) -> u
     age_max(&schedule_for_age(schedule)).saturating_add(grace)
 }
 
+/// Returns when the household is notified of a problem with the backup at `place`: soon if it needs a person, after an
+/// hour if the backup is overdue, and otherwise in effect never.
 pub(super) fn of_backup(schedule: &BackupSchedule, place: &HomeName, known: &Records, now: UnixMs) -> Delays {
     let record = known.get(&(schedule.subject.clone(), place.clone()));
     let failure = record.and_then(|record| record.failure.as_ref());
