@@ -400,10 +400,13 @@ fn the_last_known_status_is_shown_without_a_majority(home: &RecordHome) {
     let (code, output) = code_and_stderr(salon, "doctor");
     assert!(code == Some(1) && !output.is_empty(), "{output}");
 
-    until(Duration::from_secs(20), "the reporter's error", || {
-        let reporter = worker(salon, "reporter");
-        let error = reporter["last_error"]["text"].as_str().unwrap_or_default();
-        Ok((reporter["failures"].as_u64() > Some(0) && error.contains("can't send the report")).then_some(()))
+    // A worker that fails is listed with its error.
+    salon.unit("guard", |guard| guard.down9()).unwrap();
+    until(Duration::from_secs(20), "the error of the guard's client", || {
+        let client = worker(salon, "guard-client");
+        let error = client["last_error"]["text"].as_str().unwrap_or_default();
+        Ok((client["failures"].as_u64() > Some(0) && error.contains("the guard does not answer"))
+            .then_some(()))
     })
     .unwrap();
 }
