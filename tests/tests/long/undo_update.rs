@@ -263,7 +263,10 @@ fn after_reboots_and_a_failover_the_backup_serves(household: &Household) -> Resu
 
 fn a_restore_asks_if_its_image_is_gone(household: &Household) -> Result<()> {
     let Household { home, registry, .. } = household;
-    registry.serve(home.lab.radiator(SEAT)?)?;
+    // Whichever radiator begins first pulls an update's image, so each needs the registry again after its reboot.
+    for name in MAISON {
+        registry.serve(home.lab.radiator(name)?)?;
+    }
     expect(household.run("backup run notes")?, true, "done")?;
     let listed: serde_json::Value =
         serde_json::from_str(&home.run_here(&["backup", "ls", APP, "-o", "json"])?)?;
