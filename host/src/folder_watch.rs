@@ -18,7 +18,7 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const WATCHES_MAX: u32 = 16;
 const WAIT_TIMEOUT: Timespec = Timespec { tv_sec: 30, tv_nsec: 0 };
 
-/// An inotify instance, and an abstract socket whose name reserves one of the machine's [`WATCHES_MAX`] slots. If no
+/// An inotify instance, and an abstract socket whose name reserves one of the machine's `WATCHES_MAX` slots. If no
 /// slot is free or the folder can't be watched, it has neither and polls.
 pub struct FolderWatch(Option<(OwnedFd, UnixDatagram)>);
 
