@@ -91,8 +91,8 @@ fn read(
         };
 
         let is_literal = written.starts_with('\'');
-        let (literal, raw) =
-            read_value(written, is_literal, &mut lines).map_err(|message| line_error(&message))?;
+        let WrittenValue { literal, unescaped: raw } =
+            read_value(written, is_literal, &mut lines).map_err(|e| line_error(&e.to_string()))?;
 
         let value = if is_literal {
             raw
@@ -138,22 +138,39 @@ fn read(
     Ok(content)
 }
 
-/// Reads the value that begins with `written`. Returns it twice: taken literally, and with its escapes replaced unless
-/// `is_literal`. A quoted value may go on in `next_lines`.
+/// A value without its quotes, before its variables are replaced.
+struct WrittenValue {
+    literal: String,
+    /// The value with its escapes replaced. Between single quotes it equals `literal`.
+    unescaped: String,
+}
+
+/// Why a quoted value can't be read.
+#[derive(Debug, thiserror::Error)]
+enum QuoteError {
+    #[error("a {0} is not closed")]
+    Unclosed(char),
+    #[error(r"\0 is not supported: write the character, or \\ for a backslash")]
+    NulEscape,
+    #[error(r"text follows the closing {0}: write \{0} for one within the value")]
+    TrailingText(char),
+}
+
+/// Reads the value that begins with `written`. A quoted value may go on in `next_lines`.
 fn read_value(
     written: &str,
     is_literal: bool,
     next_lines: &mut Enumerate<Lines<'_>>,
-) -> Result<(String, String), String> {
+) -> Result<WrittenValue, QuoteError> {
     let Some(quote @ ('\'' | '"')) = written.chars().next() else {
         let bare = written.split(" #").next().unwrap_or("").trim_end();
-        return Ok((bare.to_string(), bare.to_string()));
+        return Ok(WrittenValue { literal: bare.to_string(), unescaped: bare.to_string() });
     };
 
     let inner = &written[1..];
     let literal = read_quoted(inner, quote, true, &mut next_lines.clone())?;
     let unescaped = read_quoted(inner, quote, is_literal, next_lines)?;
-    Ok((literal, unescaped))
+    Ok(WrittenValue { literal, unescaped })
 }
 
 /// Splits `NAME=value`, `NAME: value` and `NAME`.
@@ -182,13 +199,13 @@ fn read_quoted(
     quote: char,
     is_literal: bool,
     next_lines: &mut Enumerate<Lines<'_>>,
-) -> Result<String, String> {
+) -> Result<String, QuoteError> {
     let mut out = String::new();
     let mut chars = inner.chars();
     loop {
         match chars.next() {
             None => {
-                chars = next_lines.next().ok_or_else(|| format!("a {quote} is not closed"))?.1.chars();
+                chars = next_lines.next().ok_or(QuoteError::Unclosed(quote))?.1.chars();
                 out.push('\n');
             }
             Some(c) if c == quote => break,
@@ -205,9 +222,7 @@ fn read_quoted(
                 Some('v') => out.push('\x0b'),
                 Some('\\') => out.push('\\'),
                 Some('$') => out.push_str("$$"),
-                Some('0') => {
-                    return Err(r"\0 is not supported: write the character, or \\ for a backslash".into());
-                }
+                Some('0') => return Err(QuoteError::NulEscape),
                 Some(c) => out.extend(['\\', c]),
             },
             Some(c) => out.push(c),
@@ -216,7 +231,7 @@ fn read_quoted(
 
     let rest = chars.as_str().trim_start();
     if !rest.is_empty() && !rest.starts_with('#') {
-        return Err(format!(r"text follows the closing {quote}: write \{quote} for one within the value"));
+        return Err(QuoteError::TrailingText(quote));
     }
     Ok(out)
 }
