@@ -61,7 +61,7 @@ pub fn dns(paths: &Paths, service: ServiceName, args: DnsArgs) -> Result<(), Com
     }
 
     let report = report(paths, &service, write)?;
-    // Going through a JSON value sorts the keys, as released versions do.
+    // The keys are printed in sorted order, which going through a JSON value gives them.
     print(&serde_json::json!(VersionedReport { version: VERSION, report: &report }), args.output.format)?;
     ensure_all_written(&report)
 }
