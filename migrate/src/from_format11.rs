@@ -21,6 +21,7 @@ const STEPS: &[fn(&mut Value)] = &[
     classify_used_quotas,
     drop_context_pieces,
     drop_passwords_from_addresses,
+    gather_image_versions,
     app_caveats::mark,
     events::convert,
     heating::record_omissions,
@@ -78,6 +79,21 @@ fn without_password(address: &str) -> Option<String> {
     let (login, _) = rest.split('/').next()?.rsplit_once('@')?;
     let (user, _) = login.split_once(':')?;
     is_url.then(|| format!("{scheme}//{user}{}", &rest[login.len()..]))
+}
+
+/// A service kept the version of its image in its own record, or in `retired_versions` once it had left home.yaml. It is
+/// now among the versions of parts, under the empty name.
+fn gather_image_versions(state: &mut Value) {
+    let retired = state.as_object_mut().and_then(|state| state.remove("retired_versions"));
+    let mut versions = retired.and_then(|retired| retired.as_object().cloned()).unwrap_or_default();
+    for (name, service) in state["services"].as_object_mut().into_iter().flatten() {
+        let agreed = service.as_object_mut().and_then(|service| service.remove("image_version"));
+        versions.extend(agreed.filter(|agreed| !agreed.is_null()).map(|agreed| (name.clone(), agreed)));
+    }
+
+    for (name, agreed) in versions {
+        state["part_versions"][name][""] = agreed;
+    }
 }
 
 fn set_format(state: &mut Value) {

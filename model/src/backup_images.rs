@@ -155,14 +155,10 @@ impl State {
         part: &str,
         agreed: Option<ImageVersion>,
     ) {
-        if part != WHOLE_SERVICE {
-            let parts = self.part_versions.entry(service.clone()).or_default();
-            parts.remove(part);
-            if let Some(agreed) = agreed {
-                parts.insert(part.to_owned(), agreed);
-            }
-        } else if let Some(placed) = self.services.get_mut(service) {
-            placed.image_version = agreed;
-        }
+        let parts = self.part_versions.entry(service.clone()).or_default();
+        match agreed {
+            Some(agreed) => parts.insert(part.to_owned(), agreed),
+            None => parts.remove(part),
+        };
     }
 }

@@ -188,23 +188,18 @@ pub enum Command {
     ReleaseApp {
         id: u64,
     },
-    /// The active reports the version of its image, which all radiators run from then on.
+    /// The active reports the version of an image, which all radiators run from then on.
     AgreeImageVersion {
         service: ServiceName,
         /// The epoch in which the service runs.
         epoch: u64,
+        /// The part that has the image, or [`WHOLE_SERVICE`](crate::update::WHOLE_SERVICE).
+        part: PartName,
         image: ImageVersion,
     },
     /// `thermidor apply --pull`: all radiators change to these versions.
     SetImageVersions {
         images: BTreeMap<ServiceName, ImageVersion>,
-    },
-    /// The same as [`Command::AgreeImageVersion`] for a part of an app.
-    AgreePartVersion {
-        service: ServiceName,
-        epoch: u64,
-        part: PartName,
-        image: ImageVersion,
     },
     /// A step of an update, as of `thermidor update`.
     Update {

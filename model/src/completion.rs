@@ -5,6 +5,7 @@ use crate::name::{NodeId, ServiceName};
 use crate::restore::RestoreStage;
 use crate::spec::ServiceSpec;
 use crate::state::{ImageVersion, State};
+use crate::update::WHOLE_SERVICE;
 use serde::{Deserialize, Serialize};
 
 /// What a radiator knew when it found that a job had completed. If any of it has changed, the job may be due again.
@@ -50,7 +51,7 @@ impl State {
             node: service.active?,
             epoch: service.epoch,
             revision: self.declared.as_ref()?.revision,
-            image_version: service.image_version.clone(),
+            image_version: self.pinned_image(name, WHOLE_SERVICE).cloned(),
             restore_stage: self.restores.get(name).map(|restore| restore.stage),
         })
     }
@@ -62,7 +63,7 @@ mod tests {
     use crate::restore::{RestoreOptions, RestoreOrder};
     use crate::spec::PortSpec;
     use crate::testing::{complete, declare, done, home_with_job, mail};
-    use crate::update::{StageResult, UpdateOptions, UpdateOrder, UpdateStage, VersionChange, WHOLE_SERVICE};
+    use crate::update::{StageResult, UpdateOptions, UpdateOrder, UpdateStage, VersionChange};
     use crate::{Command, Outcome, Proposal};
 
     const IMAGE: &str = "example/plain:1";
@@ -79,7 +80,15 @@ mod tests {
     }
 
     fn agree(state: &mut State) {
-        done(state, Command::AgreeImageVersion { service: mail(), epoch: 1, image: version("sha256:a") });
+        done(
+            state,
+            Command::AgreeImageVersion {
+                service: mail(),
+                epoch: 1,
+                part: WHOLE_SERVICE.into(),
+                image: version("sha256:a"),
+            },
+        );
     }
 
     fn pull(state: &mut State) {

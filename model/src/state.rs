@@ -15,7 +15,7 @@ use crate::restore::Restore;
 use crate::spec::{Arrival, HomeSpec, OnDegraded, PartName, ServiceSpec, VolumeDriver};
 use crate::superseded::NewerGeneration;
 use crate::timing::Timing;
-use crate::update::Update;
+use crate::update::{Update, WHOLE_SERVICE};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -101,10 +101,8 @@ pub struct State {
     /// never serves an epoch twice.
     #[serde(default)]
     pub retired_epochs: BTreeMap<ServiceName, u64>,
-    /// The versions of the images that services ran before they left home.yaml. Their data may be too new for others.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub retired_versions: BTreeMap<ServiceName, ImageVersion>,
-    /// The versions of the images of each app's parts. They stay for as long as the app or its volume does.
+    /// The versions of the images that every radiator runs, by service and part. They stay for as long as the service
+    /// or one of its volumes does, because the data may be too new for other versions.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub part_versions: BTreeMap<ServiceName, BTreeMap<PartName, ImageVersion>>,
     /// Each service's update that is under way, or its last one.
@@ -266,7 +264,6 @@ impl Default for State {
             repeated_jobs: BTreeMap::new(),
             completed_services: BTreeSet::new(),
             retired_epochs: BTreeMap::new(),
-            retired_versions: BTreeMap::new(),
             part_versions: BTreeMap::new(),
             updates: BTreeMap::new(),
             web_auto_update: AutoUpdateRecord::default(),
@@ -456,17 +453,6 @@ pub struct Service {
     /// A move that has stopped the service and ends with the next active.
     #[serde(default)]
     pub moving: Option<Moving>,
-    /// The version of its container's image that every radiator runs, or `None` if none is agreed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub image_version: Option<ImageVersion>,
-}
-
-impl Service {
-    /// Returns the agreed version, if it is a version of this image.
-    pub(crate) fn version_of(&self, image: &str) -> Option<&str> {
-        let agreed = self.image_version.as_ref().filter(|agreed| agreed.image == image);
-        agreed.map(|agreed| agreed.version.as_str())
-    }
 }
 
 /// A version of a container's image. A tag such as `nextcloud:30` means a new version each time it is published.
@@ -651,19 +637,25 @@ impl State {
         self.members.get(&node).is_some_and(Member::is_powered_off)
     }
 
-    /// Returns the version of an image that a service runs on every radiator, or `None` if none is agreed. A service
-    /// that never ran begins with the version that another service runs of the same image.
+    /// Returns the version that is on record for a part, whichever image that is of.
+    pub(crate) fn pinned_image(&self, service: &ServiceName, part: &str) -> Option<&ImageVersion> {
+        self.part_versions.get(service)?.get(part)
+    }
+
+    /// Like [`Self::agreed_version`] for a service's one container. A service that never ran begins with the version
+    /// that another service runs of the same image.
     pub fn image_version(&self, service: &ServiceName, image: &str) -> Option<&str> {
-        let service = self.services.get(service)?;
-        match service.version_of(image) {
-            None if service.epoch == 0 => self.services.values().find_map(|other| other.version_of(image)),
+        let version_of = |name: &ServiceName| self.agreed_version(name, WHOLE_SERVICE, image);
+        let has_run = self.services.get(service)?.epoch > 0;
+        match version_of(service) {
+            None if !has_run => self.services.keys().find_map(version_of),
             agreed => agreed,
         }
     }
 
-    /// Returns the version of an image that a part of an app runs on every radiator, or `None` if none is agreed. A
-    /// part without a version of its own has the version of another part with the same image.
-    pub fn part_version(&self, service: &ServiceName, part: &str, image: &str) -> Option<&str> {
+    /// Returns the version of an image that a part runs on every radiator, or `None` if none is agreed. A part without
+    /// a version of its own has the version of another part with the same image.
+    pub fn agreed_version(&self, service: &ServiceName, part: &str, image: &str) -> Option<&str> {
         let versions = self.part_versions.get(service)?;
         let app = self.declared_app(service);
         let others = app.into_iter().flat_map(|app| app.parts.keys()).filter_map(|other| versions.get(other));

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// The part name that stands for the only container of a service that is not an app.
+/// The name of the one part of a service that is not an app.
 pub const WHOLE_SERVICE: &str = "";
 
 /// The version of a built image that was never built again, once the home has gone back to it. Without a version any
@@ -329,20 +329,11 @@ impl Update {
 }
 
 impl State {
-    /// The version that a part runs, or with [`WHOLE_SERVICE`] a service.
-    pub fn agreed_version(&self, service: &ServiceName, part: &str, image: &str) -> Option<&str> {
-        match part {
-            WHOLE_SERVICE => self.services.get(service)?.version_of(image),
-            part => self.part_version(service, part, image),
-        }
-    }
-
     /// Whether any service or part runs this version of an image, or may go back to it.
     pub fn is_version_in_use(&self, version: &str) -> bool {
-        let of_services = self.services.values().filter_map(|service| service.image_version.as_ref());
         let of_parts = self.part_versions.values().flat_map(BTreeMap::values);
         let former = self.former_services().flat_map(|(_, former)| former.versions.values());
-        let is_agreed = of_services.chain(of_parts).chain(former).any(|agreed| agreed.version == version);
+        let is_agreed = of_parts.chain(former).any(|agreed| agreed.version == version);
 
         let undoable = self
             .updates

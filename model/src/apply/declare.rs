@@ -116,7 +116,6 @@ impl State {
     fn declare_services(&mut self, at: UnixMs, spec: &HomeSpec) {
         for name in spec.services.keys() {
             let retired = &mut self.retired_epochs;
-            let versions = &mut self.retired_versions;
             self.services.entry(name.clone()).or_insert_with(|| Service {
                 epoch: retired.remove(name).unwrap_or(0),
                 active: None,
@@ -126,7 +125,6 @@ impl State {
                 moved_ms: Vec::new(),
                 avoid: BTreeMap::new(),
                 moving: None,
-                image_version: versions.remove(name),
             });
         }
 
@@ -137,11 +135,10 @@ impl State {
             }
         }
 
-        // Once no radiator runs it, only its epoch and its image version are kept, in case it returns.
+        // Once no radiator runs it, its epoch is kept, in case it returns.
         let stays = |name: &ServiceName, s: &Service| spec.services.contains_key(name) || s.active.is_some();
         for (name, service) in self.services.iter().filter(|(n, s)| !stays(n, s)) {
             self.retired_epochs.insert(name.clone(), service.epoch);
-            self.retired_versions.extend(service.image_version.clone().map(|image| (name.clone(), image)));
         }
         self.services.retain(|name, s| stays(name, s));
         self.keep_open_restores(|name| spec.services.contains_key(name));

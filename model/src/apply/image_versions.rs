@@ -11,27 +11,9 @@ use crate::update::WHOLE_SERVICE;
 use std::collections::BTreeMap;
 
 impl State {
-    /// Sets a service's common version unless it has one. The first version stays, because another would meet data
+    /// Sets a part's common version unless it has one. The first version stays, because another would meet data
     /// that the first has written.
     pub(super) fn agree_image_version(
-        &mut self,
-        name: &ServiceName,
-        epoch: u64,
-        image: &ImageVersion,
-    ) -> Applied {
-        let is_late = self.has_rolled_back_from(name, WHOLE_SERVICE, &image.image);
-        match self.services.get_mut(name) {
-            Some(service)
-                if service.epoch == epoch && !is_late && service.version_of(&image.image).is_none() =>
-            {
-                service.image_version = Some(image.clone());
-                Ok(Outcome::Done)
-            }
-            _ => refuse(UpdateRefusal::OtherVersion { service: name.clone() }),
-        }
-    }
-
-    pub(super) fn agree_part_version(
         &mut self,
         name: &ServiceName,
         epoch: u64,
@@ -40,7 +22,7 @@ impl State {
     ) -> Applied {
         let is_current_epoch = self.services.get(name).is_some_and(|service| service.epoch == epoch);
         let is_late = self.has_rolled_back_from(name, part, &image.image);
-        if !is_current_epoch || is_late || self.part_version(name, part, &image.image).is_some() {
+        if !is_current_epoch || is_late || self.agreed_version(name, part, &image.image).is_some() {
             return refuse(UpdateRefusal::OtherVersion { service: name.clone() });
         }
 
@@ -72,8 +54,11 @@ impl State {
         }
 
         for (name, image) in images {
-            let Some(service) = self.services.get_mut(name) else { continue };
-            let before = service.image_version.replace(image.clone());
+            if !self.services.contains_key(name) {
+                continue;
+            }
+            let versions = self.part_versions.entry(name.clone()).or_default();
+            let before = versions.insert(WHOLE_SERVICE.to_owned(), image.clone());
             if before.as_ref() == Some(image) {
                 continue;
             }
@@ -99,7 +84,12 @@ mod tests {
     }
 
     fn agree(epoch: u64, digest: &str) -> Command {
-        Command::AgreeImageVersion { service: mail(), epoch, image: version(digest) }
+        Command::AgreeImageVersion {
+            service: mail(),
+            epoch,
+            part: WHOLE_SERVICE.into(),
+            image: version(digest),
+        }
     }
 
     #[test]
@@ -134,7 +124,10 @@ mod tests {
         done(&mut state, agree(1, "sha256:a"));
         assert_eq!(state.image_version(&mail(), "nextcloud:31"), None);
         let image = ImageVersion { image: "nextcloud:31".into(), version: "sha256:c".into() };
-        done(&mut state, Command::AgreeImageVersion { service: mail(), epoch: 1, image });
+        done(
+            &mut state,
+            Command::AgreeImageVersion { service: mail(), epoch: 1, part: WHOLE_SERVICE.into(), image },
+        );
         assert_eq!(state.image_version(&mail(), "nextcloud:31"), Some("sha256:c"));
     }
 

@@ -8,6 +8,7 @@ use crate::name::ServiceName;
 use crate::refusal::UpdateRefusal;
 use crate::spec::{AppSpec, HomeSpec, PartName};
 use crate::state::{ImageVersion, State};
+use crate::update::WHOLE_SERVICE;
 use std::collections::BTreeMap;
 
 type PartVersions = BTreeMap<PartName, ImageVersion>;
@@ -53,20 +54,14 @@ impl State {
     /// force.
     pub(super) fn inherit_versions(&mut self, spec: &HomeSpec) {
         for (old, new) in self.renamed(spec) {
-            let placed = self.services.get(&old).and_then(|service| service.image_version.as_ref());
-            let Some(agreed) = placed.or(self.retired_versions.get(&old)).cloned() else { continue };
-            match self.services.get_mut(&new) {
-                Some(heir) => heir.image_version = Some(agreed),
-                None => {
-                    self.retired_versions.insert(new, agreed);
-                }
+            if let Some(agreed) = self.pinned_image(&old, WHOLE_SERVICE).cloned() {
+                self.set_agreed_version(&new, WHOLE_SERVICE, Some(agreed));
             }
         }
 
         for (name, service) in &spec.services {
             // The same image may be spelled differently now.
-            let placed = self.services.get_mut(name).and_then(|service| service.image_version.as_mut());
-            if let Some(agreed) = placed.or(self.retired_versions.get_mut(name))
+            if let Some(agreed) = self.part_versions.get_mut(name).and_then(|all| all.get_mut(WHOLE_SERVICE))
                 && let Some(image) = &service.image
                 && is_same_image(&agreed.image, image)
             {
@@ -146,16 +141,16 @@ mod tests {
         apply_parts(&mut state, &[("app", "wiki:latest")]);
         set(&mut state, "app", "wiki:latest", "2");
         apply_parts(&mut state, &[("app", "wiki:latest"), ("cron", "wiki"), ("db", "postgres")]);
-        assert_eq!(state.part_version(&wiki(), "cron", "wiki"), Some("2"));
-        assert_eq!(state.part_version(&wiki(), "db", "postgres"), None);
+        assert_eq!(state.agreed_version(&wiki(), "cron", "wiki"), Some("2"));
+        assert_eq!(state.agreed_version(&wiki(), "db", "postgres"), None);
 
         apply_parts(&mut state, &[("web", "docker.io/library/wiki")]);
-        assert_eq!(state.part_version(&wiki(), "web", "docker.io/library/wiki"), Some("2"));
+        assert_eq!(state.agreed_version(&wiki(), "web", "docker.io/library/wiki"), Some("2"));
         set(&mut state, "web", "docker.io/library/wiki", "3");
         apply(&mut state, home_spec(1));
         apply_parts(&mut state, &[("app", "wiki:latest")]);
         assert_eq!(
-            state.part_version(&wiki(), "app", "wiki:latest"),
+            state.agreed_version(&wiki(), "app", "wiki:latest"),
             Some("3"),
             "not the one that it had once"
         );
@@ -170,8 +165,8 @@ mod tests {
         set(&mut state, "app", "wiki:30", "29");
         set(&mut state, "cron", "wiki:latest", "1");
         apply_parts(&mut state, &[("app", "wiki:30"), ("cron", "wiki:latest")]);
-        assert_eq!(state.part_version(&wiki(), "app", "wiki:30"), Some("30"));
-        assert_eq!(state.part_version(&wiki(), "cron", "wiki:latest"), None);
+        assert_eq!(state.agreed_version(&wiki(), "app", "wiki:30"), Some("30"));
+        assert_eq!(state.agreed_version(&wiki(), "cron", "wiki:latest"), None);
     }
 
     #[test]
@@ -180,7 +175,7 @@ mod tests {
         let built = "thermidor/wiki.app:0123";
         apply_parts(&mut state, &[("app", "mine"), ("cron", "mine")]);
         set(&mut state, "app", built, "1700000000");
-        assert_eq!(state.part_version(&wiki(), "cron", built), Some("1700000000"));
+        assert_eq!(state.agreed_version(&wiki(), "cron", built), Some("1700000000"));
     }
 
     #[test]
@@ -189,14 +184,19 @@ mod tests {
         let image = "example/plain:1";
         done(
             &mut state,
-            Command::AgreeImageVersion { service: mail(), epoch: 1, image: version(image, "2") },
+            Command::AgreeImageVersion {
+                service: mail(),
+                epoch: 1,
+                part: WHOLE_SERVICE.into(),
+                image: version(image, "2"),
+            },
         );
         let mut spec = state.spec().unwrap().clone();
         let service = spec.services.remove(&mail()).unwrap();
         spec.services.insert(wiki(), service);
         apply(&mut state, spec);
         done(&mut state, Command::Stopped { service: mail(), epoch_was: 1, node: 1 });
-        assert_eq!(state.services[&wiki()].image_version, Some(version(image, "2")));
+        assert_eq!(state.pinned_image(&wiki(), WHOLE_SERVICE), Some(&version(image, "2")));
     }
 
     #[test]
@@ -218,6 +218,6 @@ mod tests {
             Command::DataArrived { app: wiki(), epoch: 0, contents: [UNNAMED.to_owned()].into() },
         );
         assert!(!adopt(&mut state, "blog", "0"));
-        assert_eq!(["app", "cron"].map(|part| state.part_version(&wiki(), part, "blog")), [Some("1"); 2]);
+        assert_eq!(["app", "cron"].map(|part| state.agreed_version(&wiki(), part, "blog")), [Some("1"); 2]);
     }
 }

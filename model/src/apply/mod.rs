@@ -142,13 +142,10 @@ impl State {
             Command::HoldApp { id, hold } => self.hold_app(*id, hold),
             Command::ReleaseApp { id } => self.release_app(*id),
 
-            Command::AgreeImageVersion { service, epoch, image } => {
-                self.agree_image_version(service, *epoch, image)
+            Command::AgreeImageVersion { service, epoch, part, image } => {
+                self.agree_image_version(service, *epoch, part, image)
             }
             Command::SetImageVersions { images } => self.set_image_versions(at, images),
-            Command::AgreePartVersion { service, epoch, part, image } => {
-                self.agree_part_version(service, *epoch, part, image)
-            }
             Command::Update { service, order } => self.update(at, service, order),
             Command::RecordUpgrade { node, release, error } => {
                 self.record_upgrade(at, *node, release, error.as_deref())

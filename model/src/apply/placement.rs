@@ -251,9 +251,8 @@ impl State {
                 s.phase = Phase::Run;
             }
         } else {
-            // The service has left home.yaml. Its epoch and its image version are kept, in case it returns.
-            let version = self.services.remove(service).and_then(|gone| gone.image_version);
-            self.retired_versions.extend(version.map(|image| (service.clone(), image)));
+            // The service has left home.yaml. Its epoch is kept, in case it returns.
+            self.services.remove(service);
             self.retired_epochs.insert(service.clone(), epoch_was);
             self.record(at, ServiceEvent::Removed { service: service.clone() });
         }

@@ -117,9 +117,9 @@ impl State {
 
         // An upgrade renames a recipe's image, and the version of the former name would keep the new one out.
         if let Some(change) = wish.changes.get(WHOLE_SERVICE).filter(|c| c.is_rebuild())
-            && let Some(placed) = self.services.get_mut(service)
+            && self.pinned_image(service, WHOLE_SERVICE).is_some_and(|agreed| agreed.image != change.image)
         {
-            placed.image_version = placed.image_version.take().filter(|agreed| agreed.image == change.image);
+            self.set_agreed_version(service, WHOLE_SERVICE, None);
         }
 
         self.restores_begun += 1;
@@ -158,11 +158,7 @@ impl State {
                 change.old.clone().or(first_build)
             };
 
-            let agreed = match part.as_str() {
-                WHOLE_SERVICE => self.services.get(service).and_then(|placed| placed.image_version.as_ref()),
-                part => self.part_versions.get(service).and_then(|parts| parts.get(part)),
-            };
-            if agreed.is_none_or(|agreed| agreed.image == change.image) {
+            if self.pinned_image(service, part).is_none_or(|agreed| agreed.image == change.image) {
                 let wanted = version.map(|version| ImageVersion { image: change.image.clone(), version });
                 self.set_agreed_version(service, part, wanted);
             }

@@ -30,7 +30,6 @@ pub(super) fn home(epoch: u64, active: Option<NodeId>) -> State {
         moved_ms: vec![],
         avoid: BTreeMap::new(),
         moving: None,
-        image_version: None,
     };
     state.services.insert(mail(), service);
     state

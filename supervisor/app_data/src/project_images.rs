@@ -49,7 +49,7 @@ pub fn first_versions(
         };
 
         let pinned = image.split_once('@').map(|(_, digest)| digest);
-        let next_version = pinned.or(state.part_version(name, part, image));
+        let next_version = pinned.or(state.agreed_version(name, part, image));
         let is_tagged = former.declared_id.as_ref() == Some(&former.id);
         let version = short_digest(former.digest.as_ref().unwrap_or(&former.id));
 

@@ -169,7 +169,7 @@ impl ContainerSpecs {
             secret: &|secret| self.secret(state, secret),
             context: &|hash| packed.get(hash).cloned().flatten(),
         };
-        let version = |part: &str, image: &str| state.part_version(name, part, image).map(str::to_owned);
+        let version = |part: &str, image: &str| state.agreed_version(name, part, image).map(str::to_owned);
         Ok(recipe::app::resolve(name, spec, app, &inputs, &version)?)
     }
 

@@ -25,7 +25,7 @@ fn is_placed_alike(a: &State, b: &State) -> bool {
     alike! {
         compared: next_event, services, volumes, address, members, restores, overrides, declared, version,
             format, home, generation, generation_ms, newer_generation, timing, authority_pem, keys, next_node, tokens,
-            retired_epochs, retired_versions, removed_images, spare_images, former_replicas, restores_begun, host_folders,
+            retired_epochs, removed_images, spare_images, former_replicas, restores_begun, host_folders,
             part_versions, updates, unrestored, friends, parted, pairing, kit, kit_change, backup_folders, rewound,
             gateway_offer, volume_branches, backup_checks, completed_services, rescued_replicas, tie_round;
         left_out: applied_ms, problems, outbox, reviews, events, memory, notified, once, secrets, mail_accounts, mail, contexts, backups, energy, web_auto_update,

@@ -54,7 +54,6 @@ fn of_two_radiators_the_active_one_votes() {
         moved_ms: vec![],
         avoid: Default::default(),
         moving: None,
-        image_version: None,
     };
     state.services.insert(mail(), service);
     assert_eq!(wanted_voters(&state, &observed), vec![2]);

@@ -217,17 +217,10 @@ impl State {
     }
 
     fn agreed_versions(&self, name: &ServiceName) -> BTreeMap<PartName, ImageVersion> {
-        let mut all = self.part_versions.get(name).cloned().unwrap_or_default();
-        let whole = self.services.get(name).and_then(|placed| placed.image_version.clone());
-        all.extend(whole.map(|agreed| (WHOLE_SERVICE.to_owned(), agreed)));
-        all
+        self.part_versions.get(name).cloned().unwrap_or_default()
     }
 
-    fn set_agreed_versions(&mut self, name: &ServiceName, mut versions: BTreeMap<PartName, ImageVersion>) {
-        let whole = versions.remove(WHOLE_SERVICE);
-        if let Some(placed) = self.services.get_mut(name) {
-            placed.image_version = whole;
-        }
+    fn set_agreed_versions(&mut self, name: &ServiceName, versions: BTreeMap<PartName, ImageVersion>) {
         self.part_versions.remove(name);
         if !versions.is_empty() {
             self.part_versions.insert(name.clone(), versions);

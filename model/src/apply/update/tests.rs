@@ -42,10 +42,7 @@ fn begin(part: &str) -> Command {
 fn agreed(part: &str) -> State {
     let mut state = serving_home(3, 1);
     let image = ImageVersion { image: IMAGE.into(), version: OLD.into() };
-    let agree = match part {
-        WHOLE_SERVICE => Command::AgreeImageVersion { service: mail(), epoch: 1, image },
-        part => Command::AgreePartVersion { service: mail(), epoch: 1, part: part.into(), image },
-    };
+    let agree = Command::AgreeImageVersion { service: mail(), epoch: 1, part: part.into(), image };
     done(&mut state, agree);
     state
 }
@@ -125,7 +122,7 @@ fn going_back_is_mailed_with_what_it_has_cost() {
         "db",
         &[StageResult::Done, snapshots_taken(), failed(), StageResult::Done, StageResult::Done],
     );
-    assert_eq!(state.part_version(&mail(), "db", IMAGE), Some(OLD));
+    assert_eq!(state.agreed_version(&mail(), "db", IMAGE), Some(OLD));
     let outcome = notified_outcome(&state);
     assert_eq!((outcome.end, &outcome.causes), (UpdateEnd::WentBack, &"it ends".into()));
     assert!(state.has_swapped_since(&agreed("db"), &mail()) && !state.has_swapped_since(&state, &mail()));
@@ -204,11 +201,11 @@ fn the_first_version_of_a_part_stays_until_its_tag_changes() {
     let mut state = agreed("db");
     let agree = |image: &str| {
         let image = ImageVersion { image: image.into(), version: NEW.into() };
-        Command::AgreePartVersion { service: mail(), epoch: 1, part: "db".into(), image }
+        Command::AgreeImageVersion { service: mail(), epoch: 1, part: "db".into(), image }
     };
     assert!(is_refused(&mut state, agree(IMAGE)) && !is_refused(&mut state, agree("notes:2")));
-    assert_eq!(state.part_version(&mail(), "db", "notes:2"), Some(NEW));
-    assert_eq!(state.part_version(&mail(), "db", IMAGE), None);
+    assert_eq!(state.agreed_version(&mail(), "db", "notes:2"), Some(NEW));
+    assert_eq!(state.agreed_version(&mail(), "db", IMAGE), None);
 }
 
 #[test]

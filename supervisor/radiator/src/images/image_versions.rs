@@ -267,10 +267,7 @@ async fn agree(containers: &Containers, image: &UnagreedImage) -> anyhow::Result
     let agreed = ImageVersion { image: image.source.name(), version };
     info!(%service, image = %agreed.image, version = %agreed.version, "every radiator gets this version");
 
-    let command = match image.part.as_str() {
-        WHOLE_SERVICE => Command::AgreeImageVersion { service, epoch, image: agreed },
-        part => Command::AgreePartVersion { service, epoch, part: part.to_owned(), image: agreed },
-    };
+    let command = Command::AgreeImageVersion { service, epoch, part: image.part.clone(), image: agreed };
     if let Outcome::Refused(reason) = containers.node.propose(command, within(COMMAND_TIMEOUT)).await? {
         debug!("{reason}");
     }
@@ -432,7 +429,10 @@ mod tests {
         assert_eq!(unagreed_on(&state, 1, 1, "nextcloud@sha256:a"), [], "home.yaml names the version");
 
         let image = ImageVersion { image: "nextcloud:30".into(), version: "sha256:a".into() };
-        done(&mut state, Command::AgreeImageVersion { service: mail(), epoch: 1, image });
+        done(
+            &mut state,
+            Command::AgreeImageVersion { service: mail(), epoch: 1, part: WHOLE_SERVICE.into(), image },
+        );
         assert_eq!(unagreed_on(&state, 1, 1, "nextcloud:30"), []);
     }
 }

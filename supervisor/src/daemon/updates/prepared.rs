@@ -86,7 +86,7 @@ impl Updates {
         let service = &query.service;
         let state = self.containers.node.state().borrow();
         let is_known = query.versions.iter().all(|(part, wanted)| {
-            state.part_version(service, part, &wanted.image) == Some(wanted.version.as_str())
+            state.agreed_version(service, part, &wanted.image) == Some(wanted.version.as_str())
         });
         if is_known && self.is_prepared(service).await {
             return None;

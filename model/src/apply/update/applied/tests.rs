@@ -35,7 +35,7 @@ fn apply_image(state: &mut State, image: &str) {
 
 fn agree(image: &str, version: &str) -> Command {
     let image = ImageVersion { image: image.into(), version: version.into() };
-    Command::AgreeImageVersion { service: mail(), epoch: 1, image }
+    Command::AgreeImageVersion { service: mail(), epoch: 1, part: WHOLE_SERVICE.into(), image }
 }
 
 fn order(order: UpdateOrder) -> Command {

@@ -54,7 +54,11 @@ fn backup() -> UpdateBackup {
 fn backed_up_home() -> State {
     let mut state = serving_home(3, 1);
     let image = ImageVersion { image: IMAGE.into(), version: OLD.into() };
-    assert!(run_at(&mut state, AT, Command::AgreeImageVersion { service: mail(), epoch: 1, image }));
+    assert!(run_at(
+        &mut state,
+        AT,
+        Command::AgreeImageVersion { service: mail(), epoch: 1, part: WHOLE_SERVICE.into(), image }
+    ));
 
     let spec = &mut state.declared.as_mut().unwrap().spec;
     spec.backup_places.insert(disk(), BackupPlaceSpec::at("/mnt/usb".parse().unwrap()));
