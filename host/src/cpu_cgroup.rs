@@ -81,12 +81,13 @@ impl CpuGroup {
     }
 
     /// Undoes [`Self::throttle`], and leaves `cores` as the limit. Does nothing to a group that is not throttled.
+    /// The group of an app or a service is left without a limit: it outlives its containers, which have their own.
     pub fn release(&self, cores: Option<f64>) -> io::Result<()> {
         if !self.is_throttled() {
             return Ok(());
         }
 
-        self.limit(cores)?;
+        self.limit(cores.filter(|_| !is_app(&self.0)))?;
         if self.can_be_idle() {
             self.set(NOT_IDLE)?;
         }

@@ -188,6 +188,13 @@ pub enum Command {
     ReleaseApp {
         id: u64,
     },
+    /// A radiator has found that a service's image declares these folders as `VOLUME`.
+    AddUnnamedFolders {
+        service: ServiceName,
+        folders: BTreeSet<String>,
+        /// The size that the volume needs for the files that the service has in them already.
+        size_min_bytes: u64,
+    },
     /// The active reports the version of an image, which all radiators run from then on.
     AgreeImageVersion {
         service: ServiceName,

@@ -5,6 +5,7 @@ mod folders;
 
 use crate::name::{NodeId, ServiceName, VolumeName};
 use crate::state::{Phase, Service, State, Volume};
+use crate::update::WHOLE_SERVICE;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The present state of this radiator.
@@ -35,6 +36,8 @@ pub struct Actual {
     pub used_folders: BTreeMap<ServiceName, BTreeSet<ServiceName>>,
     /// Services that have fallen silent: they are stopped, and then start as usual.
     pub to_restart: BTreeSet<ServiceName>,
+    /// Services of which only a one-off command runs, and not their own container.
+    pub only_commands: BTreeSet<ServiceName>,
     /// What the parts of each app that is active here need.
     pub apps: BTreeMap<ServiceName, PartsDue>,
 }
@@ -345,6 +348,9 @@ fn container_step(
         Some(container) if !container.current => {
             Step::Rest("runs with its old volumes until the new ones are ready")
         }
+        Some(_) if actual.only_commands.contains(name) && actual.engine_answers => {
+            start_step(state, actual, name, epoch)
+        }
         Some(_) => for_parts.unwrap_or(Step::Rest("runs")),
         // The container is ready, so the service starts as soon as its files are restored.
         None if held.is_some() && is_current => Step::Rest(held.unwrap_or_default()),
@@ -354,9 +360,20 @@ fn container_step(
         None if state.awaits_snapshot(name) => Step::Rest("waits for the snapshot before its update"),
         None if lacks_volumes => Step::Rest("waits for its new volumes"),
         None if is_app => for_parts.unwrap_or(Step::Rest("has no part to start now")),
-        None if stays_ended(state, actual, name, epoch) => Step::Rest("has ended (restart: no)"),
-        None if actual.backing_off.contains(name) => Step::Rest("waits before its next start"),
-        None => Step::Start { epoch },
+        None => start_step(state, actual, name, epoch),
+    }
+}
+
+/// Returns the step for a service whose container is ready, and does not run.
+fn start_step(state: &State, actual: &Actual, name: &ServiceName, epoch: u64) -> Step {
+    if !state.may_start_part(name, WHOLE_SERVICE) {
+        Step::Rest("is stopped")
+    } else if stays_ended(state, actual, name, epoch) {
+        Step::Rest("has ended (restart: no)")
+    } else if actual.backing_off.contains(name) {
+        Step::Rest("waits before its next start")
+    } else {
+        Step::Start { epoch }
     }
 }
 

@@ -311,7 +311,13 @@ mod tests {
         let mounts = &mut state.declared.as_mut().unwrap().spec.services.get_mut(&mail()).unwrap().volumes;
         let volume = "db".parse().unwrap();
         let subpath = Some("v16/data".to_owned());
-        mounts.push(MountSpec { volume, path: "/srv/sql/".into(), read_only: false, subpath });
+        mounts.push(MountSpec {
+            volume,
+            path: "/srv/sql/".into(),
+            read_only: false,
+            subpath,
+            is_unnamed: false,
+        });
 
         for (typed, path) in [
             ("/srv/a/b", "box/a/b"),

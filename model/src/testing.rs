@@ -32,7 +32,7 @@ pub fn plain_service() -> ServiceSpec {
 
 /// A writable mount of a volume.
 pub fn mount(volume: VolumeName, path: &str) -> MountSpec {
-    MountSpec { volume, path: path.into(), read_only: false, subpath: None }
+    MountSpec { volume, path: path.into(), read_only: false, subpath: None, is_unnamed: false }
 }
 
 /// [`plain_service`] with a volume.

@@ -11,17 +11,17 @@
 //! ```no_run
 //! use std::path::Path;
 //! use std::time::Duration;
-//! use thermidor_model::ServiceName;
-//! use thermidor_services::docker::{Engine, EngineConfig, EngineError};
+//! use thermidor_model::update::WHOLE_SERVICE;
+//! use thermidor_services::docker::{AppPlan, Engine, EngineConfig, EngineError};
 //!
-//! # async fn example(service: ServiceName, epoch: u64) -> Result<(), EngineError> {
+//! # async fn example(plan: AppPlan, epoch: u64) -> Result<(), EngineError> {
 //! let engine = Engine::connect(EngineConfig::new("maison", Path::new("/var/lib/thermidor"))).await?;
 //!
-//! // The container was prepared, and its volumes are mounted.
-//! let status = engine.start(&service, epoch).await?;
-//! println!("{service} runs at {:?}", status.address);
+//! // The service was prepared, and its volumes are mounted.
+//! let status = engine.start_part(&plan, WHOLE_SERVICE, epoch).await?;
+//! println!("{} runs at {:?}", plan.service, status.address);
 //!
-//! engine.stop(&service, Duration::from_secs(10)).await?;
+//! engine.stop(&plan.service, Duration::from_secs(10)).await?;
 //! # Ok(())
 //! # }
 //! ```

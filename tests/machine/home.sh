@@ -59,7 +59,7 @@ declare_filler() { # limit in watts
     home.yaml >filler.yaml
   thermidor apply filler.yaml --yes
 }
-quota_is() { grep -x "$1 100000" "/sys/fs/cgroup/system.slice/docker-$(docker inspect -f '{{.Id}}' thermidor.maison.spin).scope/cpu.max"; }
+quota_is() { grep -x "$1 100000" /sys/fs/cgroup/system.slice/*/"docker-$(docker inspect -f '{{.Id}}' thermidor.maison.spin).scope/../cpu.max"; }
 plain_load() { pgrep -f '^[^ ]*thermidor filler --load'; }
 load_is_idle() { grep -x 1 /sys/fs/cgroup/thermidor-filler-*.scope/cpu.idle; }
 no_filler() { ! pgrep -af '^[^ ]*thermidor filler'; }

@@ -19,7 +19,7 @@ keep_the_daemon_down() {
 # Returns once the service is frozen, and an fsync has begun that has to wait. That creates /tmp/synced when it succeeds.
 pause_with_an_fsync() {
   local group
-  group=/sys/fs/cgroup/system.slice/docker-$(container).scope
+  group=$(echo /sys/fs/cgroup/system.slice/*/"docker-$(container).scope")
   kill -9 "$(main_process thermidor)"
   soon grep -x 'frozen 1' "$group/cgroup.events"
   # The guard freezes a little before the lease runs out.

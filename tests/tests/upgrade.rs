@@ -1,6 +1,7 @@
 //! A home is upgraded from a released version in the ways that its manual names, while mail arrives.
 //! `make test TIER=upgrade` builds the released program.
 
+mod image_volumes;
 mod layers;
 
 use crate::released::EARLY_RELEASES;

@@ -20,7 +20,7 @@ impl State {
 
     pub(super) fn hold_app(&mut self, id: u64, hold: &AppHold) -> Applied {
         let app = &hold.app;
-        if self.declared_app(app).is_none() {
+        if self.declared_service(app).is_none() {
             return refuse(ServiceRefusal::UnknownApp { app: app.clone() });
         }
 

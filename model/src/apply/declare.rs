@@ -31,6 +31,11 @@ impl State {
         if revision != revision_was {
             return refuse(DeclarationRefusal::OtherRevision { revision });
         }
+
+        // A radiator may have added a folder since the file was read.
+        let mut spec = spec.clone();
+        spec.inherit_unnamed_volumes(self);
+        let spec = &spec;
         self.check_declaration(spec, not_grown)?;
 
         // These steps compare `spec` with the former declaration, which is still stored.
@@ -70,9 +75,7 @@ impl State {
     /// Drops the overrides of services that have left, and the targets that `spec` ends unless `keep_targets` is set.
     fn prune_overrides(&mut self, spec: &HomeSpec, keep_targets: bool) {
         self.overrides.stopped.retain(|service| spec.services.contains_key(service));
-        self.overrides
-            .holds
-            .retain(|_, hold| spec.services.get(&hold.app).is_some_and(|it| it.app.is_some()));
+        self.overrides.holds.retain(|_, hold| spec.services.contains_key(&hold.app));
         if !keep_targets {
             for room in self.targets_ended_by(spec) {
                 self.overrides.targets_c.remove(&room);
@@ -278,7 +281,7 @@ impl State {
         });
     }
 
-    fn declare_volumes(&mut self, spec: &HomeSpec) {
+    pub(super) fn declare_volumes(&mut self, spec: &HomeSpec) {
         for (name, wanted) in &spec.volumes {
             let Some(owner) = declared_service_of(spec, name) else { continue };
             let port = self.free_volume_port();

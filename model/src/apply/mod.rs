@@ -38,6 +38,7 @@ mod superseded;
 mod targets;
 mod tie_breaker;
 mod unlisted_radiators;
+mod unnamed_volume;
 mod update;
 mod upgrade;
 mod volume_deletion;
@@ -139,6 +140,9 @@ impl State {
             Command::RepeatJobs { app, jobs, due } => self.repeat_jobs(app, jobs, *due),
             Command::RecordRun { service, node, epoch } => self.record_run(service, *node, *epoch),
             Command::RecordCompletion { service, run } => self.record_completion(service, run),
+            Command::AddUnnamedFolders { service, folders, size_min_bytes } => {
+                self.add_unnamed_folders(at, service, folders, *size_min_bytes)
+            }
             Command::HoldApp { id, hold } => self.hold_app(*id, hold),
             Command::ReleaseApp { id } => self.release_app(*id),
 

@@ -1,10 +1,11 @@
 //! Events about where services run.
 
 use super::Weight;
-use crate::name::ServiceName;
+use crate::name::{ServiceName, VolumeName};
 use crate::placement::{Hindrance, StartReason, StopReason};
 use crate::spec::PartName;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum ServiceEvent {
@@ -39,6 +40,12 @@ pub enum ServiceEvent {
     Removed {
         service: ServiceName,
     },
+    /// Folders that the service's image declares as `VOLUME` were added to its unnamed volume.
+    FoldersKept {
+        service: ServiceName,
+        volume: VolumeName,
+        folders: BTreeSet<String>,
+    },
     /// A person has stopped or started a service, or one part of an app.
     Switched {
         service: ServiceName,
@@ -70,6 +77,7 @@ impl ServiceEvent {
             | Self::Stopping { .. }
             | Self::MoveGivenUp { .. }
             | Self::Removed { .. }
+            | Self::FoldersKept { .. }
             | Self::FolderAccepted { .. } => Weight::Note,
         }
     }

@@ -251,7 +251,7 @@ pub struct ServiceSpec {
     pub environment: BTreeMap<String, EnvValue>,
     /// `ports:`
     pub ports: Vec<PortSpec>,
-    /// `volumes:`, named ones only.
+    /// `volumes:`, and the mounts of its unnamed volume.
     pub volumes: Vec<MountSpec>,
     /// `healthcheck:`
     pub healthcheck: Option<HealthSpec>,
@@ -466,6 +466,9 @@ pub struct MountSpec {
     /// `volume.subpath:`, the folder in the volume that is mounted instead of its root: relative, without `.` and `..`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub subpath: Option<String>,
+    /// Whether the home has added the mount, for a `VOLUME` of the image. This is not a key of home.yaml.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_unnamed: bool,
 }
 
 /// `healthcheck:`. An empty test or a 0 means that the value is not given. The image's own value then counts, else

@@ -22,6 +22,9 @@ impl RadiatorSpec {
 }
 
 impl VolumeSpec {
+    /// The size of a volume without `size:`.
+    pub const DEFAULT_SIZE_BYTES: u64 = 10 << 30;
+
     pub fn default_replicas(driver: &VolumeDriver, radiators: usize) -> u32 {
         let radiators = u32::try_from(radiators).unwrap_or(u32::MAX);
         match driver {

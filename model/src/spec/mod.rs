@@ -25,6 +25,7 @@ pub mod sharing;
 pub mod suggest;
 pub mod system_paths;
 pub mod units;
+mod unnamed_volume;
 pub mod used_variables;
 pub mod web_types;
 mod work;
@@ -63,6 +64,7 @@ pub use sealed_values::{
 };
 pub use suggest::{near_name, nearest, unknown_name, unknown_name_hint};
 pub use units::{exact_size_text, size_bytes};
+pub use unnamed_volume::FORMER_CONTENTS;
 pub use used_variables::{SHELL_FILE, UsedVariable, UsedVariables};
 pub use web_types::{LAN_DOMAINS, WEB_DATA, WEB_HTTP, WEB_HTTPS, WebSpec, is_lan_name};
 

@@ -33,6 +33,8 @@ impl AppNetwork {
     pub fn bridge_key(&self, app: &ServiceName, key: &str) -> String {
         match &self.shared {
             Some(name) => format!("/{name}"),
+            // The one network of a service has no key.
+            None if key.is_empty() => app.to_string(),
             None => format!("{app}/{key}"),
         }
     }

@@ -6,15 +6,20 @@ use super::service::Draft;
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::gateway::PASSED_PORT;
 use thermidor_model::spec::nearest;
-use thermidor_model::{ServiceName, VolumeName};
+use thermidor_model::{ServiceName, State, VolumeName};
 
-pub(super) fn check(drafts: &Drafts<'_>, count: RadiatorCount, findings: &mut Findings) {
+pub(super) fn check(
+    drafts: &Drafts<'_>,
+    count: RadiatorCount,
+    home: Option<&State>,
+    findings: &mut Findings,
+) {
     if count.may_be_more {
         warn_of_unlisted_radiators(drafts, findings);
     } else {
         check_radiators(drafts, findings);
     }
-    check_volumes(drafts, findings);
+    check_volumes(drafts, home, findings);
 }
 
 /// Only warns of radiators that `radiators:` does not list, since only the home knows whether they are its members.
@@ -76,7 +81,7 @@ fn suggestion<'a>(given: &str, known: impl Iterator<Item = &'a str> + Clone, wha
     }
 }
 
-fn check_volumes(drafts: &Drafts<'_>, findings: &mut Findings) {
+fn check_volumes(drafts: &Drafts<'_>, home: Option<&State>, findings: &mut Findings) {
     let mut users: BTreeMap<&VolumeName, (&ServiceName, Place)> = BTreeMap::new();
     for (service, draft) in &drafts.services {
         for (mount, place) in &draft.mounts {
@@ -102,8 +107,10 @@ fn check_volumes(drafts: &Drafts<'_>, findings: &mut Findings) {
         }
     }
 
+    let in_force = home.and_then(State::spec).into_iter().flat_map(|spec| spec.services.values());
+    let unnamed: BTreeSet<&VolumeName> = in_force.filter_map(|service| service.unnamed_volume()).collect();
     for (volume, (key, _)) in &drafts.volumes {
-        if !users.contains_key(volume) {
+        if !users.contains_key(volume) && !unnamed.contains(volume) {
             findings.notice(key.place, format!("no service uses volume `{volume}`: it is not created"));
         }
     }

@@ -163,7 +163,7 @@ fn read(root: &Node, inputs: &SpecInputs<'_>, findings: &mut Findings) -> Option
     compose::report_unread_top_keys(fields, findings);
 
     let drafts = Drafts { radiators, services, volumes };
-    cross_checks::check(&drafts, count, findings);
+    cross_checks::check(&drafts, count, inputs.destination.state, findings);
 
     let mut services = drafts.services;
     let mut spec = HomeSpec {
@@ -210,6 +210,9 @@ fn read(root: &Node, inputs: &SpecInputs<'_>, findings: &mut Findings) -> Option
     spec.page = page.and_then(|(key, node)| super::page::read(key, node, &spec, findings));
     spec.gateway = gateway.and_then(|(key, node)| super::gateway::read(key, node, &spec, findings));
     app::drop_taken_loopback_ports(&mut spec, &services, findings);
+    if let Some(state) = inputs.destination.state {
+        spec.inherit_unnamed_volumes(state);
+    }
     backup::complete(&mut spec, root, findings);
     super::backup_places::add_disks_in_turn(&mut spec);
     Some(spec)

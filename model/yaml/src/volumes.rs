@@ -12,9 +12,6 @@ use thermidor_model::VolumeName;
 use thermidor_model::replica::SIZE_MAX_BYTES;
 use thermidor_model::spec::{MountSpec, OnDegraded, VolumeDriver, VolumeSpec};
 
-/// The default size of a volume.
-const SIZE_DEFAULT_BYTES: u64 = 10 << 30;
-
 /// The size of the smallest volume. A smaller one has no space for ext4's journal.
 const SIZE_MIN_BYTES: u64 = 16 << 20;
 
@@ -132,7 +129,7 @@ fn read_mount(
 
     let volume = name::<VolumeName>(source, place, findings)?;
     let read_only = is_read_only(&options, place, path, findings)? || read_only;
-    Some(MountSpec { volume, path: clean.to_string(), read_only, subpath })
+    Some(MountSpec { volume, path: clean.to_string(), read_only, subpath, is_unnamed: false })
 }
 
 fn is_read_only(options: &[&str], place: Place, path: &str, findings: &mut Findings) -> Option<bool> {
@@ -201,7 +198,7 @@ pub(super) fn read_volume(
 ) -> Option<VolumeSpec> {
     let path = format!("volumes.{}", key.text);
     let mut fields = Fields::of(node, key.place, &path, findings)?;
-    let volume = take_volume(key, &mut fields, SIZE_DEFAULT_BYTES, radiators, findings);
+    let volume = take_volume(key, &mut fields, VolumeSpec::DEFAULT_SIZE_BYTES, radiators, findings);
     // Keys that were not reached after an error are known all the same.
     for known in VOLUME_KEYS {
         fields.take(known);

@@ -222,7 +222,13 @@ fn complete_server(
     }
 
     let path = WEB_DATA.to_string();
-    server.volumes.push(MountSpec { volume: volume.clone(), path, read_only: false, subpath: None });
+    server.volumes.push(MountSpec {
+        volume: volume.clone(),
+        path,
+        read_only: false,
+        subpath: None,
+        is_unnamed: false,
+    });
     let replicas = VolumeSpec::default_replicas(&VolumeDriver::Replicated, spec.radiators.len());
     let volume_spec = VolumeSpec {
         size_bytes: VOLUME_BYTES,

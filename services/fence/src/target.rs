@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
-use thermidor_host::cgroup::{is_gone, is_monitor, processes};
+use thermidor_host::cgroup::{is_app, is_gone, is_monitor, processes};
 
 const ROOT: &str = "/sys/fs/cgroup";
 
@@ -154,13 +154,20 @@ fn search_this_machine(root: &Path, ids: &[&str]) -> io::Result<Vec<PathBuf>> {
     Ok(prefer_below(&root.join(parent.trim_start_matches('/')), &search(root, ids)?))
 }
 
-/// Drops each found group that has a namesake below `parent`. An app has the same id on all radiators, and where
-/// several share a kernel, each has its own group for the app below its own `parent`.
+/// Drops each found group that belongs to another radiator. An app has the same id on all radiators, and where several
+/// share a kernel, each has its own group for the app below its own `parent`, which is `COMMON/RADIATOR/NAME`.
 fn prefer_below(parent: &Path, found: &[PathBuf]) -> Vec<PathBuf> {
     let is_own = |group: &PathBuf| group.starts_with(parent);
     let has_own_namesake =
         |group: &PathBuf| found.iter().any(|other| is_own(other) && other.file_name() == group.file_name());
-    found.iter().filter(|group| is_own(group) || !has_own_namesake(group)).cloned().collect()
+    // This radiator has no group of its own before the app's first start.
+    let is_of_neighbour = |group: &PathBuf| {
+        is_app(group)
+            && group.parent().and_then(Path::file_name) == parent.file_name()
+            && group.ancestors().nth(3) == parent.ancestors().nth(2)
+    };
+    let is_foreign = |group: &PathBuf| !is_own(group) && (has_own_namesake(group) || is_of_neighbour(group));
+    found.iter().filter(|group| !is_foreign(group)).cloned().collect()
 }
 
 /// The topmost cgroups of these containers. Cgroups that disappear meanwhile are skipped.
@@ -241,9 +248,11 @@ mod tests {
 
     #[test]
     fn the_group_that_an_app_has_on_another_radiator_is_left_alone() {
-        let found =
-            ["/lab/salon/thermidor.app.a", "/lab/bureau/thermidor.app.a", "/docker/b"].map(PathBuf::from);
-        assert_eq!(prefer_below(Path::new("/lab/bureau"), &found), found[1..]);
+        let group = |radiator| format!("/lab/{radiator}/containers/thermidor.app.{}", "a".repeat(64));
+        let found = [group("salon"), group("bureau"), "/docker/b".into()].map(PathBuf::from);
+        assert_eq!(prefer_below(Path::new("/lab/bureau/containers"), &found), found[1..]);
+        assert_eq!(prefer_below(Path::new("/lab/cave/containers"), &found), found[2..]);
+        assert_eq!(prefer_below(Path::new("/another/parent"), &found), found);
         assert_eq!(prefer_below(Path::new("/"), &found), found);
         assert_eq!(prefer_below(Path::new("/lab.slice"), &found), found);
     }

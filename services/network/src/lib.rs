@@ -50,4 +50,4 @@ pub use return_route::CLIENT_MARK;
 pub use rules::{AppRules, BRIDGES, FirewallRules, TABLE, bridge_name, bridge_towards};
 pub use rules_keeper::RulesKeeper;
 pub use ruleset_changes::RulesetChanges;
-pub use subnet::{KernelRoute, Subnet, free_subnet, free_subnet_with_prefix, kernel_routes};
+pub use subnet::{KernelRoute, SERVICE_PREFIX, Subnet, free_subnet, free_subnet_with_prefix, kernel_routes};

@@ -12,7 +12,7 @@ const POOLS: [Subnet; 3] = [
     Subnet::new([192, 168, 224, 0], POOL_PREFIX),
 ];
 const POOL_PREFIX: u8 = 20;
-const SERVICE_PREFIX: u8 = 29;
+pub const SERVICE_PREFIX: u8 = 29;
 
 /// A route with a shorter prefix leads to the internet: the default route, or the halves of it that a VPN adds.
 const NETWORK_PREFIX_MIN: u8 = 8;

@@ -96,7 +96,7 @@ pub enum ProjectMount {
 }
 
 /// What Compose derives further host names of an app's parts from.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ComposeNames {
     projects: Vec<String>,
     /// The names of the networks that are not named after the project, by their keys.

@@ -1,22 +1,14 @@
-//! Creates containers before they are needed, so that a failover only has to start one.
+//! Builds and sends the request that creates a container, hardened as that of a service is.
 
-use super::lifecycle::planned_mounts;
-use super::network::ListedNetwork;
-use super::{
-    BindMount, ContainerSpec, ContainerStatus, Engine, EngineConfig, EngineError, LABEL_HOME,
-    LABEL_IMAGE_VERSION, LABEL_INHERITS, LABEL_INIT, LABEL_MOUNTS, LABEL_NETWORK, LABEL_PLAN, LABEL_SERVICE,
-    PREVIOUS_IMAGE,
-};
+use super::{BindMount, ContainerSpec, Engine, EngineConfig, EngineError, LABEL_INIT, LABEL_MOUNTS};
 use bollard::models::{
     ContainerCreateBody, ContainerCreateResponse, HealthConfig, HostConfig, HostConfigLogConfig, Mount,
     MountBindOptions, MountBindOptionsPropagationEnum, MountType, RestartPolicy, RestartPolicyNameEnum,
 };
-use bollard::query_parameters::{CreateContainerOptionsBuilder, RenameContainerOptionsBuilder};
+use bollard::query_parameters::CreateContainerOptionsBuilder;
 use std::collections::HashMap;
 use thermidor_host::{memory_cgroup, mountinfo};
-use thermidor_model::ServiceName;
 use thermidor_model::spec::HealthSpec;
-use thermidor_model::telemetry::Readiness;
 
 /// The usual `oom_score_adj` of a container.
 pub(super) const OOM_SCORE_USUAL: i64 = 500;
@@ -26,167 +18,6 @@ pub(super) const OOM_SCORE_USUAL: i64 = 500;
 pub(super) const LABEL_WATCHTOWER: &str = "com.centurylinklabs.watchtower.enable";
 
 impl Engine {
-    /// Prepares the service to start here: pulls or builds the image and creates the container. May take as long as a
-    /// build does. Problems are returned as a state, not as an error.
-    pub async fn prepare(&self, plan: &ContainerSpec) -> Readiness {
-        self.prepare_locked(plan, || std::future::ready(())).await
-    }
-
-    /// Like [`Self::prepare`], but holds what `lock_volumes` returns while folders are created in the service's
-    /// volumes. It is not held during a download.
-    pub async fn prepare_locked<F: Future>(
-        &self,
-        plan: &ContainerSpec,
-        lock_volumes: impl Fn() -> F,
-    ) -> Readiness {
-        readiness(self.try_prepare(plan, lock_volumes).await)
-    }
-
-    async fn try_prepare<F: Future>(
-        &self,
-        plan: &ContainerSpec,
-        lock_volumes: impl Fn() -> F,
-    ) -> Result<Readiness, EngineError> {
-        let hash = plan.hash();
-        // There are two attempts, because another process may create or remove the container at the same time.
-        for _ in 0..2 {
-            let found = match self.find_single(&plan.service).await? {
-                None => self.promote_successor(&plan.service).await?,
-                found => found,
-            };
-            if let Some(found) = &found
-                && self.is_current(found, plan).await
-            {
-                return Ok(Readiness::Ready);
-            }
-
-            self.ensure_image(&plan.image).await?;
-            // An app may have had this name.
-            let found = match found {
-                None => self.find_app(&plan.service).await?,
-                found => found,
-            };
-            // The network is created before the present container goes, because the next one can't do without it.
-            let network = if plan.reach.is_default_bridge() {
-                None
-            } else {
-                Some(self.ensure_network(&plan.service).await?)
-            };
-            if found.as_ref().is_some_and(|found| found.running) {
-                return Ok(older_one_runs());
-            }
-
-            let has_subpaths = plan.mounts.iter().any(|bind| bind.subpath.is_some());
-            let _volumes = if has_subpaths { Some(lock_volumes().await) } else { None };
-            let unkept = found.iter().flat_map(|found| &found.unkept);
-            let declared = || plan.mounts.iter().map(|bind| bind.path.as_str());
-            let own_volumes: Vec<Mount> = unkept.map(|own| own.mount_beside(declared())).collect();
-            let created = if own_volumes.is_empty() {
-                if found.is_some() {
-                    self.remove_keeping_data(&plan.service).await?;
-                }
-                self.create(&self.container(&plan.service), plan, &hash, network, own_volumes).await
-            } else {
-                self.replace(plan, &hash, network, own_volumes).await
-            };
-
-            match created {
-                Ok(()) => {
-                    // While a new image is on trial, the service may need either one again.
-                    if let Some(older) = found.filter(|found| found.plan_hash == hash)
-                        && older.image_version != PREVIOUS_IMAGE
-                        && plan.image.version() != Some(PREVIOUS_IMAGE)
-                    {
-                        self.remove_replaced_image(older);
-                    }
-                    return Ok(Readiness::Ready);
-                }
-                Err(e) if e.is_status(409) || e.is_name_in_use() => {}
-                Err(e) => return Err(e),
-            }
-        }
-        Ok(Readiness::Preparing("another process is changing its container".into()))
-    }
-
-    /// Replaces a container that has volumes of its own. The new one is created first, under another name, so that one
-    /// of the two leads to the data wherever this fails or is interrupted.
-    async fn replace(
-        &self,
-        plan: &ContainerSpec,
-        hash: &str,
-        network: Option<ListedNetwork>,
-        own_volumes: Vec<Mount>,
-    ) -> Result<(), EngineError> {
-        let successor = self.successor(&plan.service);
-        // An interrupted replacement may have left a successor.
-        self.remove_named(&successor, &successor, false).await?;
-        self.create(&successor, plan, hash, network, own_volumes).await?;
-        self.remove_keeping_data(&plan.service).await?;
-        self.promote_successor(&plan.service).await.map(drop)
-    }
-
-    /// The name of a service's next container while the present one is still there.
-    fn successor(&self, service: &ServiceName) -> String {
-        format!("{}_next", self.container(service))
-    }
-
-    /// Makes the successor the service's container, if there is one.
-    async fn promote_successor(&self, service: &ServiceName) -> Result<Option<ContainerStatus>, EngineError> {
-        let successor = self.successor(service);
-        if self.inspect_named(&successor).await?.is_none() {
-            return Ok(None);
-        }
-
-        let client = self.client().await?;
-        let options = RenameContainerOptionsBuilder::default().name(&self.container(service)).build();
-        let renamed = client.rename_container(&successor, options);
-        self.call(&format!("rename {successor}"), self.config.limits.action, renamed).await?;
-        self.find(service).await
-    }
-
-    async fn create(
-        &self,
-        name: &str,
-        plan: &ContainerSpec,
-        hash: &str,
-        network: Option<ListedNetwork>,
-        own_volumes: Vec<Mount>,
-    ) -> Result<(), EngineError> {
-        let mut labels = HashMap::from([
-            (LABEL_HOME.to_owned(), self.config.home.clone()),
-            (LABEL_SERVICE.to_owned(), plan.service.to_string()),
-            (LABEL_PLAN.to_owned(), hash.to_owned()),
-            (LABEL_INHERITS.to_owned(), (!own_volumes.is_empty()).to_string()),
-            (LABEL_IMAGE_VERSION.to_owned(), plan.image.version().unwrap_or_default().to_owned()),
-        ]);
-        plan.mounts.iter().try_for_each(super::subpath::create)?;
-
-        let mut network_mode = None;
-        if let Some(network) = network {
-            labels.insert(LABEL_NETWORK.to_owned(), network.id);
-            network_mode = Some(network.name);
-        }
-
-        let mut body = body(plan, labels, &self.config)?;
-        body.image = Some(self.local_name(&plan.image).await?);
-        if let Some(host) = &mut body.host_config {
-            host.mounts.get_or_insert_default().extend(own_volumes);
-            host.network_mode = network_mode;
-        }
-        if plan.wants_holder() {
-            self.give_holder(&plan.service, &self.container(&plan.service), &mut body, &[]).await?;
-        }
-
-        let created = self.create_named(name, body).await;
-        for bind in plan.mounts.iter().filter(|bind| bind.subpath.is_some()) {
-            super::subpath::clear_unmounted(&bind.host);
-        }
-        for warning in created?.warnings {
-            tracing::warn!(service = %plan.service, "{warning}");
-        }
-        Ok(())
-    }
-
     pub(super) async fn create_named(
         &self,
         name: &str,
@@ -197,21 +28,6 @@ impl Engine {
         let created = client.create_container(Some(options), body);
         self.call(&format!("create {name}"), self.config.limits.action, created).await
     }
-}
-
-pub(super) fn readiness(result: Result<Readiness, EngineError>) -> Readiness {
-    match result {
-        Ok(ready) => ready,
-        // An engine that is still starting, or busy, says nothing about the service.
-        Err(e) if e.is_temporary() => Readiness::Preparing(e.to_string()),
-        Err(e) => Readiness::Failed(e.failure()),
-    }
-}
-
-pub(super) fn older_one_runs() -> Readiness {
-    Readiness::Preparing(
-        "a container with older settings still runs: the new one is created once it has stopped".into(),
-    )
 }
 
 /// Builds the request that creates the container, with these labels and the labels of mounts and init.
@@ -336,22 +152,10 @@ fn mount(bind: &BindMount) -> Result<Mount, EngineError> {
     })
 }
 
-impl Engine {
-    /// Whether the service has a container that can start, with all volumes of the plan and no mount besides the
-    /// planned ones. Such a container can serve while the planned image is missing. It may lack a further folder of the
-    /// daemon, for which an older image has no use.
-    pub async fn has_container_with_mounts_of(&self, plan: &ContainerSpec) -> Result<bool, EngineError> {
-        let Some(found) = self.inspect(&plan.service).await? else { return Ok(false) };
-        let can_start = !self.unstartable.lock().contains(&found.id);
-        let mounts = planned_mounts(&found)?;
-        let has_volumes = plan.mounts.iter().all(|bind| bind.mountpoint.is_none() || mounts.contains(bind));
-        Ok(can_start && has_volumes && mounts.iter().all(|bind| plan.mounts.contains(bind)))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::docker::LABEL_HOME;
     use crate::docker::container_spec::tests::plan;
 
     #[test]

@@ -1,14 +1,41 @@
 //! Stores the epoch in which each container was started. A label can't hold it, because containers are created before
-//! their epoch is known. So a small file per service, made durable *before* the start, names the container and its
-//! epoch. A restarted daemon reads it.
+//! their epoch is known. So a small file per service is made durable *before* the first start in an epoch. It names that
+//! epoch, and when each container was last started: one that has been started since is of that epoch.
 
-use super::EngineError;
+use super::{ContainerStatus, EngineError};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use thermidor_host::durable_file::{remove_if_there, write_atomic};
 use thermidor_model::ServiceName;
+
+/// The contents of an epoch file.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct EpochRecord {
+    epoch: u64,
+    /// The time and the epoch of each container's last start before this epoch began, by the container's id.
+    before: BTreeMap<String, (Option<String>, u64)>,
+}
+
+impl EpochRecord {
+    /// Parses the line `1 EPOCH CONTAINER`, which version 0.2.0 stored for a service.
+    fn from_line(line: &str) -> Option<Self> {
+        let (epoch, container) = line.strip_prefix("1 ")?.trim_end().split_once(' ')?;
+        Some(Self { epoch: epoch.parse().ok()?, before: BTreeMap::from([(container.to_owned(), (None, 0))]) })
+    }
+
+    /// The epoch in which a container was last started. 0 means never or unknown, which counts as older than any.
+    pub(super) fn of(&self, container: &ContainerStatus) -> u64 {
+        match self.before.get(&container.id) {
+            Some((started_at, epoch)) if *started_at == container.started_at => *epoch,
+            Some(_) if container.started_at.is_some() => self.epoch,
+            _ => 0,
+        }
+    }
+}
 
 /// The folder with the epoch files.
 #[derive(Debug, Clone)]
@@ -33,26 +60,24 @@ impl Epochs {
         self.folder.join(format!("{}{name}", self.prefix))
     }
 
-    /// Records that a container is about to be started in an epoch.
-    pub(super) fn write(
-        &self,
-        service: &ServiceName,
-        container: &str,
-        epoch: u64,
-    ) -> Result<(), EngineError> {
-        let path = self.path(service.as_str());
-        let text = format!("1 {epoch} {container}\n");
-        write_atomic(&path, text.as_bytes()).map_err(|e| file_error("write", &path, e))
+    /// Records that the parts of an app start in this epoch from now on, unless that is recorded. Blocks.
+    pub(super) fn begin(&self, app: &ContainerStatus, epoch: u64) -> Result<(), EngineError> {
+        let recorded = self.read(&app.service);
+        if recorded.epoch == epoch && app.parts.values().all(|part| recorded.before.contains_key(&part.id)) {
+            return Ok(());
+        }
+
+        let before = app.parts.values().map(|part| (part.id.clone(), (part.started_at.clone(), part.epoch)));
+        let path = self.path(app.service.as_str());
+        let record = EpochRecord { epoch, before: before.collect() };
+        let bytes = serde_json::to_vec(&record).map_err(|e| file_error("write", &path, e.into()))?;
+        write_atomic(&path, &bytes).map_err(|e| file_error("write", &path, e))
     }
 
-    /// The epoch in which a container was last started. 0 means unknown, which counts as older than any.
-    pub(super) fn read(&self, service: &ServiceName, container: &str) -> u64 {
+    /// Reads a service's record. A missing or damaged file counts as one that names no container.
+    pub(super) fn read(&self, service: &ServiceName) -> EpochRecord {
         let text = fs::read_to_string(self.path(service.as_str())).unwrap_or_default();
-        let mut fields = text.split_whitespace();
-        match (fields.next(), fields.next(), fields.next()) {
-            (Some("1"), Some(epoch), Some(known)) if known == container => epoch.parse().unwrap_or(0),
-            _ => 0,
-        }
+        serde_json::from_str(&text).ok().or_else(|| EpochRecord::from_line(&text)).unwrap_or_default()
     }
 
     /// Deletes the record of a removed container.
@@ -71,36 +96,52 @@ pub(super) fn file_error(verb: &str, path: &Path, source: io::Error) -> EngineEr
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_containers_epoch_survives_a_restart() {
-        let dir = tempfile::tempdir().unwrap();
-        let mail = ServiceName::new("mail").unwrap();
-        let epochs = Epochs::open(&dir.path().join("epochs")).unwrap();
-        assert_eq!(epochs.read(&mail, "c1"), 0);
-        epochs.write(&mail, "c1", 7).unwrap();
+    fn mail() -> ServiceName {
+        ServiceName::new("mail").unwrap()
+    }
 
-        let again = Epochs::open(&dir.path().join("epochs")).unwrap();
-        assert_eq!(again.read(&mail, "c1"), 7);
-        assert_eq!(again.read(&mail, "c2"), 0, "another container: its epoch is unknown");
+    fn container(id: &str, started_at: Option<&str>) -> ContainerStatus {
+        ContainerStatus {
+            started_at: started_at.map(String::from),
+            ..ContainerStatus::new(mail(), id.into())
+        }
+    }
 
-        again.forget(&mail).unwrap();
-        again.forget(&mail).unwrap();
-        assert_eq!(again.read(&mail, "c1"), 0);
+    fn prepared() -> ContainerStatus {
+        ContainerStatus { parts: [(String::new(), container("c1", None))].into(), ..container("group", None) }
     }
 
     #[test]
-    fn an_incomplete_epoch_file_means_an_unknown_epoch() {
+    fn a_containers_epoch_survives_a_restart() {
         let dir = tempfile::tempdir().unwrap();
-        let mail = ServiceName::new("mail").unwrap();
+        let started = container("c1", Some("08:00"));
+        let epochs = Epochs::open(&dir.path().join("epochs")).unwrap();
+        assert_eq!(epochs.read(&mail()).of(&started), 0);
+        epochs.begin(&prepared(), 7).unwrap();
+
+        let again = Epochs::open(&dir.path().join("epochs")).unwrap();
+        assert_eq!(again.read(&mail()).of(&started), 7);
+        let other = container("c2", Some("08:00"));
+        assert_eq!(again.read(&mail()).of(&other), 0, "another container: its epoch is unknown");
+
+        again.forget(&mail()).unwrap();
+        again.forget(&mail()).unwrap();
+        assert_eq!(again.read(&mail()).of(&started), 0);
+    }
+
+    #[test]
+    fn the_line_of_an_earlier_version_is_read_and_an_incomplete_file_means_an_unknown_epoch() {
+        let dir = tempfile::tempdir().unwrap();
         let epochs = Epochs::open(dir.path()).unwrap();
-        for torn in ["", "1", "1 7", "2 7 c1", "1 x c1"] {
-            fs::write(dir.path().join("mail"), torn).unwrap();
-            assert_eq!(epochs.read(&mail, "c1"), 0, "{torn:?}");
+        let torn = ["", "1", "1 7", "2 7 c1", "1 x c1", "{\"epoch\":7"].map(|text| (text, 0));
+        for (text, epoch) in torn.into_iter().chain([("1 7 c1\n", 7)]) {
+            fs::write(dir.path().join("mail"), text).unwrap();
+            assert_eq!(epochs.read(&mail()).of(&container("c1", Some("08:00"))), epoch, "{text:?}");
         }
 
         fs::remove_file(dir.path().join("mail")).unwrap();
         fs::create_dir(dir.path().join("mail")).unwrap();
-        let error = epochs.write(&mail, "c1", 1).unwrap_err();
+        let error = epochs.begin(&prepared(), 1).unwrap_err();
         assert!(error.to_string().contains("can't write"), "{error}");
     }
 }

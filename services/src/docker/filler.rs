@@ -3,12 +3,15 @@
 
 use super::create::body;
 use super::lifecycle::ignore_statuses;
+use super::network::{ListedNetwork, NewNetwork, routes, used_subnets, with_gateway};
 use super::{ContainerSpec, Engine, EngineError};
 use crate::recipe::boinc;
 use bollard::query_parameters::ListContainersOptionsBuilder;
 use std::collections::HashMap;
 use std::time::Duration;
 use thermidor_model::ServiceName;
+use thermidor_model::spec::AppNetwork;
+use thermidor_network::free_subnet;
 
 /// The label that marks a container as filler. Its value is the name of the home.
 const LABEL_FILLER: &str = "thermidor.filler";
@@ -30,7 +33,7 @@ impl Engine {
     pub async fn start_filler(&self, plan: &ContainerSpec) -> Result<Option<u32>, EngineError> {
         let name = self.filler_container(&plan.service);
         self.remove_named(&name, &name, true).await?;
-        let network = self.ensure_network(&network_owner(&plan.service)).await?;
+        let network = self.ensure_filler_network(&network_owner(&plan.service)).await?;
 
         let labels = HashMap::from([(LABEL_FILLER.to_owned(), self.config.home.clone())]);
         let mut body = body(plan, labels, &self.config)?;
@@ -46,6 +49,24 @@ impl Engine {
         self.start_named(&name, &name).await?;
         let inspected = self.inspect_named(&name).await?;
         Ok(inspected.and_then(|inspected| self.container_status(plan.service.clone(), &inspected).pid))
+    }
+
+    /// A filler's network, which is created if there is none.
+    async fn ensure_filler_network(&self, owner: &str) -> Result<ListedNetwork, EngineError> {
+        let _one_at_a_time = self.networking.lock().await;
+        let name = self.container(&owner);
+        let mut all = self.networks().await?;
+        if let Some(index) = all.iter().position(|network| network.name == name) {
+            return Ok(all.swap_remove(index));
+        }
+
+        let bridge = self.bridge(&owner);
+        let subnet = free_subnet(&bridge, &used_subnets(&all, &routes()?));
+        let subnet = subnet.ok_or_else(|| EngineError::NoSubnet { service: owner.to_owned() })?;
+        let settings = AppNetwork { subnets: vec![with_gateway(subnet)], ..AppNetwork::default() };
+        let wanted =
+            NewNetwork { name, bridge, settings, labels: self.labels_of(&owner), ..NewNetwork::default() };
+        self.create_network(&wanted, self.is_podman().await?, format!("create the network of {owner}")).await
     }
 
     /// The last lines of a filler's log.

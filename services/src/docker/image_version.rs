@@ -2,7 +2,7 @@
 //! registry keeps each one under a digest. An image that the radiators build has a mark instead.
 
 use super::container_spec::{with_digest, without_tag};
-use super::{ContainerSpec, ContainerStatus, Engine, EngineError, ImageSource, PREVIOUS_IMAGE};
+use super::{ContainerStatus, Engine, EngineError, ImageSource, PREVIOUS_IMAGE};
 use bollard::query_parameters::{ListContainersOptionsBuilder, RemoveImageOptions};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -19,20 +19,16 @@ const DIGEST_TAG: &str = ":thermidor-sha256-";
 const DIGESTS_MAX: usize = 256;
 
 impl Engine {
-    /// Whether a container is as its plan says, in the version of its image that the home runs.
-    pub async fn is_current(&self, found: &ContainerStatus, plan: &ContainerSpec) -> bool {
-        if found.plan_hash != plan.hash() {
-            return false;
-        }
-
+    /// Whether a container has the version of its image that the home runs.
+    pub(super) async fn has_planned_image(&self, found: &ContainerStatus, image: &ImageSource) -> bool {
         // Earlier versions have left containers of images that this processor can't run.
         if !found.running
-            && matches!(self.check_processor(&found.image, &plan.image).await, Err(EngineError::Unfit(_)))
+            && matches!(self.check_processor(&found.image, image).await, Err(EngineError::Unfit(_)))
         {
             return false;
         }
 
-        match (&plan.image, plan.image.version()) {
+        match (image, image.version()) {
             (_, None) => found.image_version != PREVIOUS_IMAGE,
             (_, Some(version)) if found.image_version == version => true,
             // The container was created before a version was agreed on, and may have that version.
@@ -197,7 +193,8 @@ impl Engine {
 
     async fn remove_image(&self, service: &ServiceName, image: &str) -> Result<(), EngineError> {
         // Two versions may differ only for other processors.
-        if self.find(service).await?.is_none_or(|found| found.image == image) {
+        if self.find(service).await?.is_none_or(|found| found.parts.values().any(|part| part.image == image))
+        {
             return Ok(());
         }
         self.remove_unused_image(image).await
@@ -264,6 +261,7 @@ mod tests {
     use crate::docker::EngineConfig;
     use crate::docker::container_spec::tests::plan;
     use crate::docker::inspect::Inspected;
+    use crate::docker::{AppPlan, ContainerSpec};
     use crate::recipe::mail::mail_image;
     use parking_lot::Mutex;
     use std::io::{BufRead, BufReader, Read, Write};
@@ -348,30 +346,37 @@ mod tests {
             ..engine.container_status(plan().service, &Inspected::default())
         };
 
-        assert!(engine.is_current(&found, &at(None)).await, "none is agreed");
-        assert!(engine.is_current(&found, &at(Some("sha256:a"))).await, "agreed on after it was created");
-        assert!(!engine.is_current(&found, &at(Some("sha256:b"))).await);
+        assert!(engine.has_planned_image(&found, &at(None).image).await, "none is agreed");
+        assert!(
+            engine.has_planned_image(&found, &at(Some("sha256:a")).image).await,
+            "agreed on after it was created"
+        );
+        assert!(!engine.has_planned_image(&found, &at(Some("sha256:b")).image).await);
         let newer = ContainerStatus { image_version: "sha256:b".into(), ..found.clone() };
-        assert!(engine.is_current(&newer, &at(Some("sha256:b"))).await);
+        assert!(engine.has_planned_image(&newer, &at(Some("sha256:b")).image).await);
 
         let config = EngineConfig { socket: dir.path().join("none"), ..EngineConfig::new("x", dir.path()) };
         let silent = Engine::new(config).unwrap();
-        assert!(silent.is_current(&found, &at(Some("sha256:b"))).await, "nobody knows");
+        assert!(silent.has_planned_image(&found, &at(Some("sha256:b")).image).await, "nobody knows");
 
         let built = |version: &str| {
             let image = mail_image().at_version(Some(version.into()));
             ContainerSpec { image, ..plan() }
         };
         let found = ContainerStatus { plan_hash: built("7").hash(), image_version: "7".into(), ..found };
-        assert!(engine.is_current(&found, &built("7")).await);
-        assert!(!engine.is_current(&found, &built("8")).await);
+        assert!(engine.has_planned_image(&found, &built("7").image).await);
+        assert!(!engine.has_planned_image(&found, &built("8").image).await);
 
         let back = ContainerStatus { image_version: PREVIOUS_IMAGE.into(), ..found.clone() };
-        assert!(engine.is_current(&back, &built(PREVIOUS_IMAGE)).await);
-        assert!(!engine.is_current(&back, &ContainerSpec { image: mail_image(), ..plan() }).await);
+        assert!(engine.has_planned_image(&back, &built(PREVIOUS_IMAGE).image).await);
+        assert!(!engine.has_planned_image(&back, &mail_image()).await);
         let first = built(thermidor_model::update::FIRST_BUILD);
-        assert!(!engine.is_current(&found, &first).await, "the home has gone back");
-        assert!(engine.is_current(&ContainerStatus { image_version: String::new(), ..found }, &first).await);
+        assert!(!engine.has_planned_image(&found, &first.image).await, "the home has gone back");
+        assert!(
+            engine
+                .has_planned_image(&ContainerStatus { image_version: String::new(), ..found }, &first.image)
+                .await
+        );
         assert_eq!(first.image.reference(), mail_image().reference());
     }
 
@@ -400,7 +405,7 @@ mod tests {
             image: "sha256:1".into(),
             ..engine.container_status(plan.service.clone(), &Inspected::default())
         };
-        assert!(!engine.is_current(&found, &plan).await);
+        assert!(!engine.has_planned_image(&found, &plan.image).await);
     }
 
     #[tokio::test]
@@ -408,11 +413,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (engine, requests) = stand_in(dir.path(), |requests| match requests {
             all if is_for(all, "/version") => API,
+            all if is_for(all, "/containers/json") => (200, "[]"),
             _ => (404, r#"{"message":"manifest unknown"}"#),
         });
 
         let image = ImageSource::pull("notes:1").at_version(Some("sha256:abc".into()));
-        let ready = engine.prepare(&ContainerSpec { image, ..plan() }).await;
+        let ready = engine.prepare(&AppPlan::of_service(ContainerSpec { image, ..plan() })).await;
         let Readiness::Failed(failure) = ready else { panic!("{ready:?}") };
         let message = failure.text;
         assert!(message.contains("notes:1") && message.contains("manifest unknown"), "{message}");

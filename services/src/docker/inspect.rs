@@ -1,7 +1,7 @@
 //! Inspects containers. Only the fields that are used here are parsed, because Docker's client library rejects a whole
 //! response for one unknown value, and Podman has states of its own.
 
-use super::{Engine, EngineError, LABEL_INHERITS, LABEL_INIT, LABEL_PART, OwnVolume, cgroup_of, retry_while};
+use super::{Engine, EngineError, LABEL_INHERITS, LABEL_INIT, OwnVolume, cgroup_of, retry_while};
 use crate::http_client::{self, HttpError};
 use bytes::Bytes;
 use hyper::header::{CONTENT_TYPE, HOST};
@@ -12,6 +12,7 @@ use procfs::process::Status;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, HashMap};
+use std::path::PathBuf;
 use std::time::Duration;
 use thermidor_host::cpu_cgroup::CpuGroup;
 use thermidor_model::ServiceName;
@@ -66,7 +67,8 @@ pub(super) struct ContainerMount {
     /// `bind` for a mount of ours, or `volume` for one that the image declares.
     #[serde(rename = "Type")]
     pub kind: String,
-    pub name: String,
+    /// The path on the radiator.
+    pub source: PathBuf,
     pub destination: String,
 }
 
@@ -135,7 +137,7 @@ impl Inspected {
 
     /// Whether it is stopped and was created by an earlier version, which always put an init in front. It is then
     /// created again, because images with an init of their own don't start that way. A container whose image keeps data
-    /// in volumes of its own is kept: those volumes would be deleted with it.
+    /// in volumes of its own is kept until the home has a volume for that data.
     pub(super) fn is_outdated(&self) -> bool {
         let old = self.label(LABEL_INIT).is_none() && !self.state.running;
         old && self.own_volumes().is_empty()
@@ -161,9 +163,13 @@ impl Inspected {
         if self.started_at().is_none() && !inherits {
             return Vec::new();
         }
+        self.engine_volumes()
+    }
 
+    /// All volumes of the engine that the container mounts.
+    pub(super) fn engine_volumes(&self) -> Vec<OwnVolume> {
         let own = self.mounts.iter().flatten().filter(|mount| mount.kind == "volume");
-        own.map(|mount| OwnVolume { name: mount.name.clone(), path: mount.destination.clone() }).collect()
+        own.map(|mount| OwnVolume { source: mount.source.clone(), path: mount.destination.clone() }).collect()
     }
 
     /// Replaces filler's quota with the container's own limit of cores, if it has one.
@@ -172,9 +178,7 @@ impl Inspected {
             return;
         };
 
-        // A part's limit is in a group below that of its app.
-        let own = self.host_config.nano_cpus.filter(|nano| *nano > 0 && self.label(LABEL_PART).is_none());
-        let own = own.map(|nano| nano as f64 / 1e9);
+        let own = self.host_config.nano_cpus.filter(|nano| *nano > 0).map(|nano| nano as f64 / 1e9);
         if let Err(e) = CpuGroup::of_container(cgroup.folder()).release(own) {
             tracing::warn!("can't lift the quota of a container that stops: {e}");
         }
@@ -282,7 +286,7 @@ impl Engine {
         Ok(self.by_service().await?.into_keys().collect())
     }
 
-    /// The containers of this home. An app has several, and a service two while one replaces the other.
+    /// The containers of this home. An app has several, and a one-off command is one more.
     pub(super) async fn by_service(&self) -> Result<BTreeMap<ServiceName, Vec<Listed>>, EngineError> {
         let [home, name] = self.owner_labels();
         let mut all: BTreeMap<ServiceName, Vec<Listed>> = BTreeMap::new();

@@ -1,14 +1,13 @@
-//! Starts, stops, kills, removes and finds the containers of this home.
+//! Starts, stops, kills, removes and describes one container. [`super::app`] does that for a service or an app as a whole.
 
 use super::inspect::Inspected;
 use super::{
-    BindMount, Engine, EngineError, LABEL_IMAGE_VERSION, LABEL_MOUNTS, LABEL_PART, LABEL_PLAN, LABEL_SERVICE,
-    OwnVolume, populate_volume, subpath,
+    BindMount, Engine, EngineError, LABEL_IMAGE_VERSION, LABEL_MOUNTS, LABEL_PLAN, LABEL_SERVICE, OwnVolume,
 };
 use bollard::query_parameters::{
     KillContainerOptionsBuilder, RemoveContainerOptionsBuilder, StartContainerOptions,
 };
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -17,6 +16,7 @@ use thermidor_host::mountinfo;
 use thermidor_host::threads::blocking;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::PartName;
+use thermidor_model::update::WHOLE_SERVICE;
 
 /// How often the engine is pinged while it stops a container.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
@@ -27,8 +27,8 @@ const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long the kernel may take to end the processes that a failed start has left.
 const LEFTOVER_KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A container of this home, running or not, or an app as a whole. An app has the id of its control group, runs while
-/// any part does, and has the pid of the part that has run longest.
+/// A container of this home, running or not, or a service or an app as a whole. The whole has the id of its control
+/// group, runs while any part or one-off command does, and has the pid of the one that has run longest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContainerStatus {
     pub service: ServiceName,
@@ -62,9 +62,9 @@ pub struct ContainerStatus {
     pub unkept: Vec<OwnVolume>,
     /// The shared folders that it mounts.
     pub folders: BTreeSet<ServiceName>,
-    /// Where the ingress reaches a part of an app while it runs, IPv4 first.
+    /// Where the ingress reaches a part while it runs, IPv4 first.
     pub addresses: Vec<IpAddr>,
-    /// The containers of an app; none for a service.
+    /// The containers of the whole. That of a service is the part [`WHOLE_SERVICE`].
     pub parts: BTreeMap<PartName, ContainerStatus>,
 }
 
@@ -93,79 +93,25 @@ impl ContainerStatus {
             parts: BTreeMap::new(),
         }
     }
+
+    /// The container of a service, whatever one-off commands run beside it. For an app it is the app as a whole.
+    pub fn main(&self) -> &Self {
+        self.parts.get(WHOLE_SERVICE).unwrap_or(self)
+    }
+
+    /// Whether these are the containers of an app. home.yaml may say otherwise by now.
+    pub fn is_app(&self) -> bool {
+        self.parts.keys().any(|part| part != WHOLE_SERVICE)
+    }
+
+    /// Records that nothing of it runs any more, which the engine has yet to report.
+    pub fn set_ended(&mut self) {
+        self.running = false;
+        self.parts.values_mut().for_each(Self::set_ended);
+    }
 }
 
 impl Engine {
-    /// Starts the prepared container in an epoch. Succeeds if it already runs in that epoch, and fails if it runs in
-    /// another. Its volumes must be mounted; empty ones are filled from the image first.
-    pub async fn start(&self, service: &ServiceName, epoch: u64) -> Result<ContainerStatus, EngineError> {
-        self.start_leased(service, epoch, || true).await
-    }
-
-    /// Like [`Self::start`], but under a lease. The lease is checked last, because filling a volume may take minutes.
-    pub async fn start_leased(
-        &self,
-        service: &ServiceName,
-        epoch: u64,
-        has_lease: impl FnOnce() -> bool,
-    ) -> Result<ContainerStatus, EngineError> {
-        let inspected = self.inspect(service).await?.ok_or_else(|| not_prepared(service))?;
-        let status = self.container_status(service.clone(), &inspected);
-        if status.running {
-            if status.epoch == epoch {
-                return Ok(status);
-            }
-            return Err(EngineError::OtherEpoch {
-                service: service.to_string(),
-                running: status.epoch,
-                wanted: epoch,
-            });
-        }
-        if self.has_outdated_layer(&status) {
-            return Err(not_prepared(service));
-        }
-
-        let name = self.container(service);
-        let is_new = status.started_at.is_none() && inspected.host_config.readonly_rootfs != Some(true);
-        let carries = if is_new { self.begin_carrying(service, &[&inspected]).await? } else { Vec::new() };
-        self.populate_mounts(service, &name, &inspected).await?;
-        for carry in carries {
-            carry.finish().await?;
-        }
-
-        // The epoch is durable before the start, so that a restarted daemon knows it.
-        let epochs = self.epochs.clone();
-        let owner = service.clone();
-        let id = status.id.clone();
-        blocking(move || epochs.write(&owner, &id, epoch)).await?;
-
-        let _holder = self.claim_holder(&inspected).await?;
-        require_lease(service, has_lease())?;
-        self.start_inspected(&inspected, service.as_str()).await?;
-        self.find(service).await?.ok_or_else(|| not_prepared(service))
-    }
-
-    /// Checks that a container's volumes are mounted, creates the folders in them, and fills empty ones from the image.
-    async fn populate_mounts(
-        &self,
-        service: &ServiceName,
-        name: &str,
-        inspected: &Inspected,
-    ) -> Result<(), EngineError> {
-        let mut binds = planned_mounts(inspected)?;
-        // A volume's root is filled only while it is empty, so before there are folders in it.
-        binds.sort_by_key(|bind| bind.subpath.is_some());
-
-        for bind in binds {
-            require_mounted(service, bind.mountpoint.as_deref())?;
-            subpath::create(&bind)?;
-            if bind.seed && populate_volume::is_empty(&bind.source())? {
-                self.seed(name, HashMap::new(), inspected, &bind).await?;
-            }
-        }
-        Ok(())
-    }
-
     /// Starts an inspected container. If the start has left processes or lacked a network, marks it as unstartable.
     pub(super) async fn start_inspected(
         &self,
@@ -187,24 +133,6 @@ impl Engine {
         let client = self.client().await?;
         let started = client.start_container(name, None::<StartContainerOptions>);
         self.call(&format!("start {display_name}"), self.config.limits.action, started).await.map(drop)
-    }
-
-    /// Stops the container, and kills what is left after the grace period. Succeeds if there is none, or if it has
-    /// ended. A container that ignores the signal is killed at once. Fails once the engine does not respond to a query
-    /// within its [time limit](super::Limits), however long the grace period is.
-    ///
-    /// An app's parts stop in their order, each within the shorter of this grace period and its own.
-    pub async fn stop(&self, service: &ServiceName, grace: Duration) -> Result<(), EngineError> {
-        let inspected = match self.inspect(service).await {
-            Ok(None) => match self.stop_parts(service, None, grace).await {
-                Ok(true) => return Ok(()),
-                Err(e) if !e.is_status(404) => return Err(e),
-                _ => None,
-            },
-            Err(e) if e.is_temporary() => return Err(e),
-            inspected => inspected.ok().flatten(),
-        };
-        self.stop_named(&self.container(service), service.as_str(), inspected.as_ref(), grace).await
     }
 
     /// Stops the container of that name. Errors refer to it as `display_name`.
@@ -286,15 +214,6 @@ impl Engine {
         }
     }
 
-    /// Kills the container, or all parts of an app, at once. Succeeds if there is none, or if it has ended.
-    pub async fn kill(&self, service: &ServiceName) -> Result<(), EngineError> {
-        if self.kill_named(&self.container(service), service.as_str()).await? {
-            Ok(())
-        } else {
-            self.kill_parts(service).await
-        }
-    }
-
     /// Kills the container of that name, and returns whether it exists. Errors refer to it as `display_name`.
     pub(super) async fn kill_named(&self, name: &str, display_name: &str) -> Result<bool, EngineError> {
         self.signal_named(name, "SIGKILL", &format!("kill {display_name}")).await
@@ -310,37 +229,6 @@ impl Engine {
             Err(e) if !e.is_podmans_not_running() && !e.is_status(409) => Err(e),
             _ => Ok(true),
         }
-    }
-
-    /// Removes the container, killing it if it runs, and deletes the volumes that the engine created with it. The image
-    /// stays. Succeeds if there is no container. An app goes with all its parts, networks and its control group.
-    pub async fn remove(&self, service: &ServiceName) -> Result<(), EngineError> {
-        self.remove_with(service, true).await
-    }
-
-    /// Like [`Self::remove`], unless the image keeps data in volumes of its own, which only this container leads to.
-    pub async fn remove_unless_it_has_data(&self, service: &ServiceName) -> Result<(), EngineError> {
-        match self.find(service).await? {
-            Some(status) if status.unkept.is_empty() => self.remove(service).await,
-            _ => Ok(()),
-        }
-    }
-
-    /// Removes a container that another one replaces. The volumes of its image stay, since they may have the only copy
-    /// of some data.
-    pub(super) async fn remove_keeping_data(&self, service: &ServiceName) -> Result<(), EngineError> {
-        self.remove_with(service, false).await
-    }
-
-    async fn remove_with(&self, service: &ServiceName, own_volumes: bool) -> Result<(), EngineError> {
-        if let Some(container) = self.inspect_alone(&self.container(service)).await? {
-            self.set_layer_aside(service, &container, self.epochs.read(service, &container.id)).await?;
-            self.keep_log(service, &container).await;
-            self.remove_with_holder(&container, service.as_str(), own_volumes).await?;
-            self.forget_layer(service, &container)?;
-        }
-        self.remove_app(service).await?;
-        self.epochs.forget(service)
     }
 
     /// Removes the container of that name, if there is one. Errors refer to it as `display_name`.
@@ -373,41 +261,7 @@ impl Engine {
         tokio::time::timeout(limit, gone).await.map_err(slow)?
     }
 
-    /// All containers of this home, by service.
-    pub async fn list(&self) -> Result<Vec<ContainerStatus>, EngineError> {
-        let mut all = Vec::new();
-        for (service, listed) in self.by_service().await? {
-            let is_app = listed.iter().all(|container| container.label(LABEL_PART).is_some());
-            let status = if is_app {
-                self.listed_app(&service, listed).await?
-            } else {
-                self.find_single(&service).await?
-            };
-            all.extend(status);
-        }
-        Ok(all)
-    }
-
-    /// A service's container on this radiator, or an app's containers, if there are any.
-    pub async fn find(&self, service: &ServiceName) -> Result<Option<ContainerStatus>, EngineError> {
-        match self.find_single(service).await? {
-            None => self.find_app(service).await,
-            found => Ok(found),
-        }
-    }
-
-    pub(super) async fn find_single(
-        &self,
-        service: &ServiceName,
-    ) -> Result<Option<ContainerStatus>, EngineError> {
-        let Some(inspected) = self.inspect(service).await? else { return Ok(None) };
-        let mut status = self.container_status(service.clone(), &inspected);
-        if self.has_outdated_layer(&status) {
-            status.plan_hash.clear();
-        }
-        Ok(Some(status))
-    }
-
+    /// Describes a container, without its epoch and its addresses.
     pub(super) fn container_status(&self, service: ServiceName, inspected: &Inspected) -> ContainerStatus {
         let id = inspected.id.clone();
         let state = &inspected.state;
@@ -418,18 +272,12 @@ impl Engine {
             Some("unhealthy") => Some(false),
             _ => None,
         };
-        let networks = inspected.network_settings.networks.as_ref();
-        let mut addresses =
-            networks.into_iter().flat_map(|n| n.values()).filter_map(|n| n.ip_address.as_ref());
-
-        let epoch = self.epochs.read(&service, &id);
         let plan_hash = match inspected.label(LABEL_PLAN) {
             Some(hash) if !self.must_be_recreated(inspected) => hash.clone(),
             _ => String::new(),
         };
 
         ContainerStatus {
-            epoch,
             plan_hash,
             image: inspected.image.clone(),
             image_version: inspected.label(LABEL_IMAGE_VERSION).cloned().unwrap_or_default(),
@@ -439,7 +287,6 @@ impl Engine {
             oom: state.oom_killed,
             started_at,
             healthy,
-            address: if running { addresses.find_map(|text| text.parse().ok()) } else { None },
             error: self.masked(state.error.as_deref().unwrap_or_default()),
             is_cut_off: inspected.is_cut_off,
             unkept: inspected.own_volumes(),
@@ -499,4 +346,13 @@ pub(super) fn ignore_statuses(result: Result<(), EngineError>, statuses: &[u16])
         Err(e) if statuses.iter().any(|status| e.is_status(*status)) => Ok(()),
         result => result,
     }
+}
+
+/// Fails unless something is mounted at the mountpoint of each of these mounts.
+pub(super) fn require_all_mounted<'a>(
+    service: &ServiceName,
+    binds: impl IntoIterator<Item = &'a BindMount>,
+) -> Result<(), EngineError> {
+    let mountpoints: BTreeSet<_> = binds.into_iter().map(|bind| bind.mountpoint.as_deref()).collect();
+    mountpoints.into_iter().try_for_each(|mountpoint| require_mounted(service, mountpoint))
 }

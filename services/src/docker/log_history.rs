@@ -21,6 +21,7 @@ use thermidor_host::threads::blocking;
 use thermidor_model::ServiceName;
 use thermidor_model::failure::Failure;
 use thermidor_model::spec::PartName;
+use thermidor_model::update::WHOLE_SERVICE;
 
 /// The most lines that are read at once.
 const LOG_LINES_MAX: usize = 50_000;
@@ -244,14 +245,9 @@ impl Engine {
         history: &mut LogHistory,
         present: &mut Vec<String>,
     ) -> Result<(), EngineError> {
-        let mut containers = Vec::new();
-        match self.find(service).await? {
-            Some(container) if container.parts.is_empty() => containers.push((None, container)),
-            Some(app) => {
-                containers.extend(app.parts.into_iter().map(|(part, container)| (Some(part), container)))
-            }
-            None => {}
-        }
+        let parts = self.find(service).await?.into_iter().flat_map(|whole| whole.parts);
+        let mut containers: Vec<_> =
+            parts.map(|(part, container)| ((part != WHOLE_SERVICE).then_some(part), container)).collect();
         containers
             .retain(|(part, container)| container.started_at.is_some() && filter.wants_part(part.as_ref()));
 

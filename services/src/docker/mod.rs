@@ -16,6 +16,7 @@ mod engine_socket;
 mod epoch_file;
 mod error;
 mod filler;
+mod filling;
 mod image;
 mod image_build;
 mod image_facts;
@@ -33,8 +34,6 @@ mod log_history;
 mod logs_and_events;
 mod network;
 mod network_holder;
-mod own_volume;
-mod populate_volume;
 mod previous_image;
 mod registries;
 pub mod sandbox;
@@ -53,11 +52,11 @@ pub use error::{EngineError, ExecError};
 pub use image_sizes::ImageSize;
 pub use image_supply::{Fetching, ImageSupply, ImageVariant, OfferedImage, RegistryLogin, WantedImage};
 pub use inspect::ignores_sigterm;
-pub use layer::{LayerFindings, LooseData, SetAside};
+pub use layer::{LayerFindings, LooseData, OwnVolume, SetAside};
 pub use lifecycle::ContainerStatus;
 pub use log_history::{LogFilter, LogHistory, StampedLine};
 pub use logs_and_events::{ContainerEvent, LogLine};
-pub use own_volume::{OwnVolume, SET_ASIDE};
+pub use test_restore::TEST_RESTORE_EPOCH;
 
 use app::memory::AppMemory;
 use bollard::{API_DEFAULT_VERSION, Docker};
@@ -71,13 +70,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use thermidor_host::slowness;
 use thermidor_model::spec::ValueMask;
+use thermidor_model::update::WHOLE_SERVICE;
 use tokio::sync::Mutex;
 
 /// The label with the home that a container belongs to, and where radiators share an engine also the radiator.
 pub const LABEL_HOME: &str = "thermidor.home";
 /// The label with the name of a container's service.
 pub const LABEL_SERVICE: &str = "thermidor.service";
-/// The label that says which part of its app a container is.
+/// The label that says which part of its app a container is. The container of a service has none.
 pub const LABEL_PART: &str = "thermidor.part";
 
 /// The label that marks a restore test and names its home. It replaces the labels by which services are found.
@@ -89,8 +89,8 @@ const LABEL_TESTED_APP: &str = "thermidor.trial-app";
 pub const LABEL_PLAN: &str = "thermidor.plan";
 /// The label that says whether a container has the engine's init. An earlier version always used it, and set no label.
 const LABEL_INIT: &str = "thermidor.init";
-/// The label that says whether a container took over the volumes that its image declares from its predecessor. Earlier
-/// versions set none.
+/// The label that says whether a container of version 0.2.0 took over the volumes that its image declares from its
+/// predecessor.
 const LABEL_INHERITS: &str = "thermidor.inherits";
 /// The label with the version of the image for which a container was created; empty if none was agreed.
 const LABEL_IMAGE_VERSION: &str = "thermidor.image-version";
@@ -250,9 +250,10 @@ impl Engine {
         format!("{prefix}.{}.{service}", self.config.home)
     }
 
-    /// The name of the container of an app's part.
+    /// The name of a part's container. That of a service has the name of the service alone.
     pub fn part_container(&self, service: &impl std::fmt::Display, part: &str) -> String {
-        format!("{}.{part}", self.container(service))
+        let whole = self.container(service);
+        if part == WHOLE_SERVICE { whole } else { format!("{whole}.{part}") }
     }
 
     /// The labels that name the home and the service.

@@ -1,4 +1,4 @@
-//! The engine's network of each service: a bridge with a small subnet, and only that service's container on it.
+//! Lists, creates, joins and removes the engine's networks.
 
 use super::inspect::Inspected;
 use super::lifecycle::ignore_statuses;
@@ -12,7 +12,7 @@ use std::fmt::Display;
 use std::net::Ipv4Addr;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{AppNetwork, AppSubnet};
-use thermidor_network::{KernelRoute, Subnet, bridge_name, free_subnet, kernel_routes};
+use thermidor_network::{KernelRoute, Subnet, bridge_name, kernel_routes};
 
 const OPTION_BRIDGE_NAME: &str = "com.docker.network.bridge.name";
 const OPTION_MTU: &str = "com.docker.network.driver.mtu";
@@ -172,23 +172,6 @@ impl Engine {
         bridge_name(&self.config.home, service)
     }
 
-    /// A service's network, which is created if there is none. It has the name of the container.
-    pub(super) async fn ensure_network(
-        &self,
-        service: &(impl Display + Sync),
-    ) -> Result<ListedNetwork, EngineError> {
-        let _one_at_a_time = self.networking.lock().await;
-        let name = self.container(service);
-        let mut all = self.networks().await?;
-        if let Some(index) = all.iter().position(|network| network.name == name) {
-            return Ok(all.swap_remove(index));
-        }
-
-        let wanted = self.new_network(service, &all)?;
-        let is_podman = self.is_podman().await?;
-        self.create_network(&wanted, is_podman, format!("create the network of {service}")).await
-    }
-
     pub(super) async fn create_network(
         &self,
         wanted: &NewNetwork,
@@ -215,25 +198,6 @@ impl Engine {
     pub async fn is_podman(&self) -> Result<bool, EngineError> {
         let version: Value = self.get("ask for the engine's version", "/version").await?;
         Ok(version["Components"].as_array().into_iter().flatten().any(|part| part["Name"] == "Podman Engine"))
-    }
-
-    fn new_network(
-        &self,
-        service: &impl Display,
-        others: &[ListedNetwork],
-    ) -> Result<NewNetwork, EngineError> {
-        let used = used_subnets(others, &routes()?);
-        let bridge = self.bridge(service);
-        let subnet = free_subnet(&bridge, &used)
-            .ok_or_else(|| EngineError::NoSubnet { service: service.to_string() })?;
-
-        Ok(NewNetwork {
-            name: self.container(service),
-            bridge,
-            settings: AppNetwork { subnets: vec![with_gateway(subnet)], ..AppNetwork::default() },
-            labels: self.labels_of(service),
-            ..NewNetwork::default()
-        })
     }
 
     /// Connects the container with that id to further networks. Errors refer to it as `display_name`.

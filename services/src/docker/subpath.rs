@@ -1,7 +1,6 @@
 //! Creates the folders of volumes that are mounted instead of the volume's root. Docker expects such a folder when it
 //! creates a container, and again at the start, when the volume is mounted.
 
-use super::{BindMount, EngineError};
 use rustix::fs::{
     AtFlags, Dir, IFlags, Mode, OFlags, ioctl_getflags, ioctl_setflags, mkdirat, open, openat, unlinkat,
 };
@@ -11,15 +10,6 @@ use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Component, Path};
 use thermidor_host::mountinfo;
-
-/// Creates the folder of a mount, if it has one and it is missing.
-pub(super) fn create(bind: &BindMount) -> Result<(), EngineError> {
-    let Some(below) = &bind.subpath else { return Ok(()) };
-    create_below(&bind.host, Path::new(below)).map(drop).map_err(|source| EngineError::Files {
-        what: format!("can't mount the folder {}", bind.source().display()),
-        source,
-    })
-}
 
 /// Creates the folder `below` in `root` if it is missing, and opens it. Follows no links, because the service may have
 /// put one there that leads out of its volume.
@@ -111,21 +101,12 @@ mod tests {
     #[test]
     fn a_missing_folder_is_created_and_one_that_is_there_stays() {
         let dir = tempfile::tempdir().unwrap();
-        let bind = |subpath: Option<&str>| BindMount {
-            host: dir.path().into(),
-            subpath: subpath.map(Into::into),
-            path: "/data".into(),
-            read_only: false,
-            mountpoint: None,
-            seed: false,
-        };
-
-        create(&bind(None)).unwrap();
+        create_below(dir.path(), Path::new("")).unwrap();
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
 
-        create(&bind(Some("a/b"))).unwrap();
-        fs::write(bind(Some("a/b")).source().join("letter"), "").unwrap();
-        create(&bind(Some("a/b"))).unwrap();
+        create_below(dir.path(), Path::new("a/b")).unwrap();
+        fs::write(dir.path().join("a/b/letter"), "").unwrap();
+        create_below(dir.path(), Path::new("a/b")).unwrap();
         assert!(dir.path().join("a/b/letter").exists());
     }
 

@@ -1,22 +1,18 @@
-//! Starts a service for a restore test: on restored data, without a network, beside the service itself. Its container
-//! has its own name and label and none of the labels by which services are found, so nothing adopts, moves, probes or
-//! publishes it. It has no lease and no epoch.
+//! Starts a service or an app for a restore test: on restored data, cut off from the network, beside the real one. Its
+//! containers have their own names and labels and none of the labels by which services are found, so nothing adopts,
+//! moves, probes or publishes them. They have no lease.
 
-use super::create::body;
-use super::lifecycle::planned_mounts;
 use super::logs_and_events::in_lines;
-use super::{
-    ContainerSpec, ContainerStatus, Engine, EngineError, LABEL_TEST_RESTORE, TRIAL_PREFIX, populate_volume,
-    subpath,
-};
-use bollard::models::ContainerCreateBody;
+use super::{AppPlan, ContainerStatus, Engine, EngineError, LABEL_TEST_RESTORE, TRIAL_PREFIX};
 use bollard::query_parameters::LogsOptionsBuilder;
 use futures::StreamExt;
 use std::collections::HashMap;
 use thermidor_model::ServiceName;
+use thermidor_model::telemetry::Readiness;
+use thermidor_model::update::WHOLE_SERVICE;
 
-/// A test has no network but loopback, since restored mail may still be queued that was sent long ago.
-const NO_NETWORK: &str = "none";
+/// A test holds no lease, so any epoch does.
+pub const TEST_RESTORE_EPOCH: u64 = 1;
 /// The CPU shares of a test. All other containers have 1024.
 pub(super) const CPU_SHARES: i64 = 64;
 /// The kernel kills this container first when memory is short.
@@ -28,33 +24,20 @@ impl Engine {
         format!("{TRIAL_PREFIX}.{}.{service}", self.config.home)
     }
 
-    /// Returns a client for the apps of restore tests. It prepares, starts and finds them like real apps, which it does
-    /// not see. Their plans come from [`AppPlan::for_test_restore`](super::AppPlan::for_test_restore).
+    /// Returns a client for restore tests. It prepares, starts and finds them like real apps and services, which it
+    /// does not see. Their plans come from [`AppPlan::for_test_restore`](super::AppPlan::for_test_restore).
     pub fn for_test_restores(&self) -> Self {
         Self { is_trial: true, epochs: self.epochs.of_test_restores(), ..self.clone() }
     }
 
-    /// Starts a container of this plan without a network. The image must be on this machine, and the plan must name the
-    /// test's folders.
-    pub async fn start_test_restore(&self, plan: &ContainerSpec) -> Result<ContainerStatus, EngineError> {
-        let name = self.test_container(&plan.service);
-        plan.mounts.iter().try_for_each(subpath::create)?;
-        let body = ContainerCreateBody {
-            image: Some(self.local_name(&plan.image).await?),
-            ..self.trial_body(plan)?
-        };
-        self.create_named(&name, body).await?;
-
-        let gone = || EngineError::NotPrepared { service: name.clone() };
-        let inspected = self.inspect_named(&name).await?.ok_or_else(gone)?;
-        for bind in planned_mounts(&inspected)? {
-            if bind.seed && populate_volume::is_empty(&bind.source())? {
-                self.seed(&name, self.trial_labels(), &inspected, &bind).await?;
-            }
+    /// Starts a service without a network, and returns its container. The plan must name the test's folders.
+    pub async fn start_test_restore(&self, plan: &AppPlan) -> Result<ContainerStatus, EngineError> {
+        let engine = self.for_test_restores();
+        let plan = plan.clone().for_test_restore();
+        if let Readiness::Preparing(reason) = engine.try_prepare(&plan, std::future::ready(())).await? {
+            return Err(EngineError::Unfit(reason));
         }
-
-        self.start_named(&inspected.id, &name).await?;
-        self.find_test_restore(&plan.service).await?.ok_or_else(gone)
+        Ok(engine.start_part(&plan, WHOLE_SERVICE, TEST_RESTORE_EPOCH).await?.main().clone())
     }
 
     /// A service's test container, if there is one on this radiator.
@@ -62,8 +45,7 @@ impl Engine {
         &self,
         service: &ServiceName,
     ) -> Result<Option<ContainerStatus>, EngineError> {
-        let inspected = self.inspect_named(&self.test_container(service)).await?;
-        Ok(inspected.map(|inspected| self.container_status(service.clone(), &inspected)))
+        Ok(self.for_test_restores().find(service).await?.map(|found| found.main().clone()))
     }
 
     /// The last lines of a test container's log.
@@ -108,15 +90,6 @@ impl Engine {
     pub(super) fn trial_labels(&self) -> HashMap<String, String> {
         HashMap::from([(LABEL_TEST_RESTORE.to_owned(), self.config.home.clone())])
     }
-
-    fn trial_body(&self, plan: &ContainerSpec) -> Result<ContainerCreateBody, EngineError> {
-        let mut body = body(plan, self.trial_labels(), &self.config)?;
-        let host = body.host_config.get_or_insert_default();
-        host.network_mode = Some(NO_NETWORK.into());
-        host.cpu_shares = Some(CPU_SHARES);
-        host.oom_score_adj = Some(OOM_SCORE);
-        Ok(body)
-    }
 }
 
 #[cfg(test)]
@@ -131,24 +104,10 @@ mod tests {
     }
 
     #[test]
-    fn a_test_restore_runs_without_network_and_with_limits() {
-        let dir = tempfile::tempdir().unwrap();
-        let plan = ContainerSpec { memory_max_bytes: Some(64 << 20), ..plan() };
-        let body = engine(dir.path()).trial_body(&plan).unwrap();
-        let host = body.host_config.unwrap();
-        assert_eq!(host.network_mode.as_deref(), Some("none"));
-        assert_eq!(host.port_bindings, None);
-        assert_eq!((host.memory, host.memory_swap), (Some(64 << 20), Some(64 << 20)));
-        assert_eq!((host.cpu_shares, host.oom_score_adj), (Some(64), Some(1000)));
-        assert_eq!(host.cap_drop, Some(vec!["ALL".to_owned()]));
-        assert_eq!(body.image, Some(plan.image.reference()));
-    }
-
-    #[test]
     fn test_restores_are_not_found_among_services() {
         let dir = tempfile::tempdir().unwrap();
         let engine = engine(dir.path());
-        let labels = engine.trial_body(&plan()).unwrap().labels.unwrap();
+        let labels = engine.for_test_restores().labels_of(&plan().service);
         assert_eq!(labels[LABEL_TEST_RESTORE], "maison");
         for of_services in [LABEL_HOME, LABEL_SERVICE] {
             assert!(!labels.contains_key(of_services), "{of_services}");

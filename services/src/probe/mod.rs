@@ -224,18 +224,19 @@ pub async fn page(stream: TcpStream, address: &impl fmt::Display, path: &str) ->
 }
 
 async fn check_health(service: &ServiceName, engine: &Engine) -> ProbeOutcome {
-    let (healthy, trouble) = match engine.find(service).await {
-        Ok(Some(container)) if container.running => match container.healthy {
-            Some(false) => (Some(false), "its health check fails".to_owned()),
-            known => (known, String::new()),
-        },
-        Ok(Some(container)) => {
-            let code = container.exit_code.map(|code| format!(" (exit code {code})")).unwrap_or_default();
-            (Some(false), format!("it does not run{code}"))
-        }
-        Ok(None) => (Some(false), "it has no container on this radiator".to_owned()),
-        Err(e) => (None, e.to_string()),
-    };
+    let (healthy, trouble) =
+        match engine.find(service).await.map(|found| found.map(|whole| whole.main().clone())) {
+            Ok(Some(container)) if container.running => match container.healthy {
+                Some(false) => (Some(false), "its health check fails".to_owned()),
+                known => (known, String::new()),
+            },
+            Ok(Some(container)) => {
+                let code = container.exit_code.map(|code| format!(" (exit code {code})")).unwrap_or_default();
+                (Some(false), format!("it does not run{code}"))
+            }
+            Ok(None) => (Some(false), "it has no container on this radiator".to_owned()),
+            Err(e) => (None, e.to_string()),
+        };
     ProbeOutcome { healthy, ..ProbeOutcome::unknown(trouble) }
 }
 

@@ -64,7 +64,7 @@ pub fn resolve(
 
         let settings = settings_hash(app, part, inputs)?;
         let planned = if is_active { &mut parts } else { &mut on_demand };
-        planned.insert(name.clone(), PartPlan { container, spec: part.clone(), settings });
+        planned.insert(name.clone(), PartPlan { container, spec: part.clone(), settings, is_service: false });
     }
 
     let files = app.contents.iter().filter(|(_, content)| content.arrival.is_file());
@@ -75,8 +75,7 @@ pub fn resolve(
         project: None,
         compose_names: ComposeNames::of(app),
         networks: app.networks.clone(),
-        folder: place.folder.clone(),
-        mountpoint: place.mountpoint.clone(),
+        volume: Some(place.clone()),
         trusted_roots: None,
         files: files.map(|(at, _)| at.clone()).collect(),
         host_folders: BTreeMap::new(),

@@ -4,6 +4,7 @@
 #[path = "containers/mod.rs"]
 mod containers;
 
+use crate::engine::AsService as _;
 use crate::engine::{BASE, TIMEOUT, TestEngine, name, script};
 use std::path::Path;
 use std::sync::Arc;
@@ -32,15 +33,15 @@ async fn the_engine_names_the_folder_of_its_images() {
 async fn a_container_of_which_containerd_has_a_leftover_is_replaced() {
     let fixture = set_up().await;
     let plan = script("leftover", "sleep 600");
-    assert_eq!(fixture.engine.prepare(&plan).await, Readiness::Ready);
+    assert_eq!(fixture.engine.prepare_service(&plan).await, Readiness::Ready);
 
-    let id = fixture.engine.find(&plan.service).await.unwrap().unwrap().id;
+    let id = fixture.engine.find_service(&plan.service).await.unwrap().unwrap().id;
     std::fs::create_dir_all(format!("/run/docker/containerd/daemon/io.containerd.runtime.v2.task/moby/{id}"))
         .unwrap();
 
-    let refusal = fixture.engine.start(&plan.service, 1).await.unwrap_err();
-    assert_eq!(fixture.engine.prepare(&plan).await, Readiness::Ready);
-    assert_ne!(fixture.engine.start(&plan.service, 1).await.unwrap().id, id, "{refusal}");
+    let refusal = fixture.engine.start_service(&plan.service, 1).await.unwrap_err();
+    assert_eq!(fixture.engine.prepare_service(&plan).await, Readiness::Ready);
+    assert_ne!(fixture.engine.start_service(&plan.service, 1).await.unwrap().id, id, "{refusal}");
 }
 
 /// The guard freezes a container whose lease is paused, whatever the engine is doing with it.
@@ -49,13 +50,13 @@ async fn a_container_that_is_frozen_in_the_middle_of_its_start_is_ended_and_repl
     let fixture = set_up().await;
     let plan = script("frozen-start", "sleep 600");
     for _attempt in 0..20 {
-        assert_eq!(fixture.engine.prepare(&plan).await, Readiness::Ready);
-        let id = fixture.engine.find(&plan.service).await.unwrap().unwrap().id;
+        assert_eq!(fixture.engine.prepare_service(&plan).await, Readiness::Ready);
+        let id = fixture.engine.find_service(&plan.service).await.unwrap().unwrap().id;
         let freezer = std::thread::spawn({
             let id = id.clone();
             move || freeze_once_created(&id)
         });
-        let started = fixture.engine.start(&plan.service, 1).await;
+        let started = fixture.engine.start_service(&plan.service, 1).await;
         freezer.join().unwrap();
 
         // The freezer may have come too early or too late.
@@ -64,8 +65,8 @@ async fn a_container_that_is_frozen_in_the_middle_of_its_start_is_ended_and_repl
             continue;
         };
         assert!(thermidor_fence::FenceTarget::Container(id.clone()).is_empty().unwrap(), "{refusal}");
-        assert_eq!(fixture.engine.prepare(&plan).await, Readiness::Ready);
-        assert_ne!(fixture.engine.start(&plan.service, 1).await.unwrap().id, id, "{refusal}");
+        assert_eq!(fixture.engine.prepare_service(&plan).await, Readiness::Ready);
+        assert_ne!(fixture.engine.start_service(&plan.service, 1).await.unwrap().id, id, "{refusal}");
         return;
     }
     panic!("no start was hit between its creation and its first instruction");
@@ -83,13 +84,15 @@ fn freeze_once_created(id: &str) {
         std::thread::sleep(Duration::from_micros(200));
     };
 
-    let cgroup = thermidor_services::docker::cgroup_of(pid).unwrap();
-    let (file, frozen, thawed) = if cgroup.folder().join("freezer.state").exists() {
+    // The engine would only wait for the group above, and fails if it is the container's own.
+    let whole = thermidor_services::docker::cgroup_of(pid).unwrap();
+    let cgroup = whole.folder().join(id);
+    let (file, frozen, thawed) = if cgroup.join("freezer.state").exists() {
         ("freezer.state", "FROZEN", "THAWED")
     } else {
         ("cgroup.freeze", "1", "0")
     };
-    let file = cgroup.folder().join(file);
+    let file = cgroup.join(file);
     std::fs::write(&file, frozen).unwrap();
     std::thread::sleep(Duration::from_secs(2));
     if let Err(e) = std::fs::write(&file, thawed) {
@@ -143,8 +146,8 @@ async fn a_dockerfile_of_today_is_built_by_buildkit() {
     let checks =
         r#"[ "$(stat -c %a /note) $(xargs </note)" = "750 warm linux" ] && [ ! -e /cache/gone ] && exit 7"#;
     let plan = ContainerSpec { image: built, ..script("today", &format!("sleep 1; {checks}")) };
-    assert_eq!(fixture.engine.prepare(&plan).await, Readiness::Ready);
-    fixture.engine.start(&name("today"), 1).await.unwrap();
+    assert_eq!(fixture.engine.prepare_service(&plan).await, Readiness::Ready);
+    fixture.engine.start_service(&name("today"), 1).await.unwrap();
     assert_eq!(fixture.until(&name("today"), "its end", |found| !found.running).await.exit_code, Some(7));
 }
 
@@ -153,12 +156,12 @@ async fn a_removal_waits_for_one_that_is_in_progress() {
     let fixture = set_up().await;
     let engine = &fixture.engine;
     let notes = name("notes");
-    assert_eq!(engine.prepare(&script("notes", "sleep infinity")).await, Readiness::Ready);
-    engine.start(&notes, 1).await.unwrap();
+    assert_eq!(engine.prepare_service(&script("notes", "sleep infinity")).await, Readiness::Ready);
+    engine.start_service(&notes, 1).await.unwrap();
 
     let remove = async || {
         engine.remove(&notes).await.unwrap();
-        assert_eq!(engine.find(&notes).await.unwrap(), None);
+        assert_eq!(engine.find_service(&notes).await.unwrap(), None);
     };
     tokio::join!(remove(), remove());
 }
@@ -189,7 +192,7 @@ async fn a_docker_that_never_answers_causes_a_timeout_error() {
         vec![
             engine.ping().await.unwrap_err(),
             engine.list().await.unwrap_err(),
-            engine.start(&notes, 1).await.unwrap_err(),
+            engine.start_service(&notes, 1).await.unwrap_err(),
             engine.stop(&notes, Duration::from_millis(100)).await.unwrap_err(),
             engine.kill(&notes).await.unwrap_err(),
             engine.remove(&notes).await.unwrap_err(),
@@ -201,7 +204,7 @@ async fn a_docker_that_never_answers_causes_a_timeout_error() {
         assert!(error.to_string().contains("did not answer within 0.3 s"), "{error}");
     }
 
-    let ready = engine.prepare(&script("notes", "true")).await;
+    let ready = engine.prepare_service(&script("notes", "true")).await;
     assert!(
         matches!(&ready, Readiness::Preparing(reason) if reason.contains("Docker did not answer")),
         "{ready:?}"
@@ -220,6 +223,8 @@ async fn serve_queries_only(listener: UnixListener) {
 
         let (status, body) = if request.contains("/version") {
             ("200 OK", r#"{"ApiVersion":"1.41"}"#)
+        } else if request.contains("/containers/json") {
+            ("200 OK", r#"[{"Id":"1","State":"running"}]"#)
         } else if request.contains("/json") {
             ("200 OK", r#"{"Id":"1","State":{"Running":true}}"#)
         } else {
@@ -308,7 +313,7 @@ async fn an_unreachable_docker_is_reported() {
     assert!(matches!(error, EngineError::Gone { .. }), "{error}");
 
     // An engine that has not started yet says nothing about the service, so preparing continues.
-    let ready = nothing.prepare(&script("notes", "true")).await;
+    let ready = nothing.prepare_service(&script("notes", "true")).await;
     assert!(
         matches!(&ready, Readiness::Preparing(reason) if reason.contains("can't reach Docker")),
         "{ready:?}"
@@ -316,6 +321,7 @@ async fn an_unreachable_docker_is_reported() {
 
     let socket = dir.path().join("deaf");
     drop(UnixListener::bind(&socket).unwrap());
-    let error = engine_with_short_timeouts(&socket, dir.path()).start(&name("notes"), 1).await.unwrap_err();
+    let error =
+        engine_with_short_timeouts(&socket, dir.path()).start_service(&name("notes"), 1).await.unwrap_err();
     assert!(matches!(error, EngineError::Gone { .. }), "{error}");
 }

@@ -1,6 +1,7 @@
 //! The mail image on a real Docker: mail is delivered, only logged-in users can relay, and changes of accounts apply
 //! without a restart.
 
+use crate::engine::AsService as _;
 use crate::engine::mail_fixture::{
     Sender, account, certs, config_folder, header, household, inbox, inbox_at, log, messages_on_disk, probe,
     responses, serve, start, wait_for_message,
@@ -115,8 +116,8 @@ async fn relaying_needs_a_password_from_every_address() {
            read -r answer <&3; echo \"imaps: $?\"'\n"
     );
 
-    fixture.engine.prepare(&script("stranger", &text)).await;
-    fixture.engine.start(&name("stranger"), 1).await.unwrap();
+    fixture.engine.prepare_service(&script("stranger", &text)).await;
+    fixture.engine.start_service(&name("stranger"), 1).await.unwrap();
     fixture.until(&name("stranger"), "ended", |found| !found.running).await;
 
     use futures::StreamExt;
@@ -394,7 +395,7 @@ async fn changed_mail_accounts_apply_without_a_restart() {
     let mut session = inbox(ip, &certs, "anne", "the same").await.unwrap();
     let mut stolen = inbox(ip, &certs, "marie", "sesame").await.unwrap();
     let mut gone = inbox(ip, &certs, "paul", "open it").await.unwrap();
-    let running = fixture.engine.find(&name("mail")).await.unwrap().unwrap();
+    let running = fixture.engine.find_service(&name("mail")).await.unwrap().unwrap();
 
     // Marie's password and alias change, Lea gets an account, and Paul loses his.
     let mut after = before.clone();
@@ -441,7 +442,7 @@ async fn changed_mail_accounts_apply_without_a_restart() {
     assert!(to("paul@example.org").await.starts_with("550"));
     assert!(to("contact@example.org").await.starts_with("550"));
 
-    let now = fixture.engine.find(&name("mail")).await.unwrap().unwrap();
+    let now = fixture.engine.find_service(&name("mail")).await.unwrap().unwrap();
     assert_eq!((now.pid, now.started_at), (running.pid, running.started_at), "no restart");
     session.run_command("NOOP").await.expect("an open session survives");
 
@@ -492,7 +493,7 @@ async fn no_password_is_written_anywhere_when_the_volume_is_full() {
                 /usr/local/bin/entrypoint >/run/entrypoint && exec bash /run/entrypoint";
     let entrypoint = Some(["bash", "-c", text].map(String::from).to_vec());
     let plan = ContainerSpec { entrypoint, ..crate::engine::mail_fixture::plan(&fixture) };
-    assert_eq!(fixture.engine.prepare(&plan).await, Readiness::Ready);
+    assert_eq!(fixture.engine.prepare_service(&plan).await, Readiness::Ready);
     let ip = start(&fixture, 1).await;
 
     let login = "AHBhdWwAb3BlbiBpdA==";
@@ -539,7 +540,7 @@ async fn accepted_mail_survives_a_kill_and_a_new_container() {
     // A clean stop with an open session keeps its flags.
     responses(&mut imap, "STORE 1 +FLAGS (kept)").await;
     fixture.engine.stop(&name("mail"), Duration::from_secs(30)).await.unwrap();
-    let stopped = fixture.engine.find(&name("mail")).await.unwrap().unwrap();
+    let stopped = fixture.engine.find_service(&name("mail")).await.unwrap().unwrap();
     assert_eq!(stopped.exit_code, Some(0), "{}", log(&fixture).await);
 
     std::fs::write(&rsa_file, "torn").unwrap();
@@ -562,7 +563,7 @@ async fn the_container_ends_when_one_of_its_daemons_does_and_without_a_configura
             start(&fixture, epoch).await;
         }
 
-        let found = fixture.engine.find(&mail).await.unwrap().unwrap();
+        let found = fixture.engine.find_service(&mail).await.unwrap().unwrap();
         let group = thermidor_services::docker::cgroup_of(found.pid.unwrap()).unwrap();
         let comm = |pid: &rustix::process::Pid| {
             std::fs::read_to_string(format!("/proc/{}/comm", pid.as_raw_nonzero())).unwrap_or_default()
@@ -575,7 +576,7 @@ async fn the_container_ends_when_one_of_its_daemons_does_and_without_a_configura
     }
 
     std::fs::remove_file(config_folder(&fixture).join("current")).unwrap();
-    fixture.engine.start(&mail, 4).await.unwrap();
+    fixture.engine.start_service(&mail, 4).await.unwrap();
     let ended = fixture.until(&mail, "ended", |found| !found.running).await;
     assert_eq!(ended.exit_code, Some(78), "{}", log(&fixture).await);
     assert!(log(&fixture).await.contains("no usable configuration"));

@@ -1,5 +1,6 @@
 //! Network holders on a real Docker: ready before a start, used once, and no new way to fail.
 
+use crate::engine::AsService as _;
 use crate::engine::{TestEngine, name, script};
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -29,7 +30,7 @@ fn holder_pid(fixture: &TestEngine) -> u32 {
 }
 
 async fn service_status(fixture: &TestEngine) -> ContainerStatus {
-    fixture.engine.find(&name("notes")).await.unwrap().unwrap()
+    fixture.engine.find_service(&name("notes")).await.unwrap().unwrap()
 }
 
 async fn kill_service(fixture: &TestEngine) {
@@ -39,7 +40,7 @@ async fn kill_service(fixture: &TestEngine) {
 
 async fn stand_by(engine: &Engine) {
     engine.allow_network_holders([plan().service]);
-    assert_eq!(engine.prepare(&plan()).await, Readiness::Ready);
+    assert_eq!(engine.prepare_service(&plan()).await, Readiness::Ready);
     engine.maintain_network_holders(|_| true, || false).await.unwrap();
 }
 
@@ -51,9 +52,9 @@ async fn each_start_joins_a_network_that_is_ready_and_unused() {
 
     stand_by(engine).await;
     let first = holder_pid(&fixture);
-    assert!(!service_status(&fixture).await.running && engine.list().await.unwrap().len() == 1);
+    assert!(!service_status(&fixture).await.running && engine.list_services().await.unwrap().len() == 1);
 
-    let started = engine.start(&notes, 1).await.unwrap();
+    let started = engine.start_service(&notes, 1).await.unwrap();
     let namespace = |pid: u32| std::fs::read_link(format!("/proc/{pid}/ns/net")).unwrap();
     assert_eq!(namespace(started.pid.unwrap()), namespace(first));
     let own = docker(&fixture, &["exec", &started.id, "sh", "-c", "echo $(hostname) $(hostname -i)"]);
@@ -61,10 +62,10 @@ async fn each_start_joins_a_network_that_is_ready_and_unused() {
 
     let next_daemon = Engine::connect(fixture.config.clone()).await.unwrap();
     next_daemon.maintain_network_holders(|_| true, || false).await.unwrap();
-    assert_eq!(next_daemon.list().await.unwrap(), [started], "a running service keeps its network");
+    assert_eq!(next_daemon.list_services().await.unwrap(), [started], "a running service keeps its network");
 
     kill_service(&fixture).await;
-    assert!(engine.start(&notes, 2).await.unwrap().address.is_some());
+    assert!(engine.start_service(&notes, 2).await.unwrap().address.is_some());
     assert_ne!(holder_pid(&fixture), first);
 
     kill_service(&fixture).await;
@@ -84,12 +85,12 @@ async fn a_service_recovers_from_what_a_person_does_to_its_holder() {
     stand_by(engine).await;
 
     for (epoch, verb) in [(1, "restart"), (2, "stop")] {
-        assert!(engine.start(&notes, epoch).await.unwrap().address.is_some());
+        assert!(engine.start_service(&notes, epoch).await.unwrap().address.is_some());
         docker(&fixture, &[verb, &holder(&fixture)]);
         let cut_off = service_status(&fixture).await;
-        assert!(cut_off.address.is_none() && !engine.is_current(&cut_off, &plan()).await, "{verb}");
+        assert!(cut_off.address.is_none() && !engine.is_service_current(&plan()).await, "{verb}");
         kill_service(&fixture).await;
-        assert!(engine.is_current(&service_status(&fixture).await, &plan()).await);
+        assert!(engine.is_service_current(&plan()).await);
     }
 
     docker(&fixture, &["rm", &holder(&fixture)]);
@@ -119,16 +120,16 @@ async fn a_container_that_starts_before_it_gains_a_holder_is_kept() {
     let notes = name("notes");
     let plan = ContainerSpec { read_only_root: false, ..plan() };
     engine.allow_network_holders([]);
-    assert_eq!(engine.prepare(&plan).await, Readiness::Ready);
+    assert_eq!(engine.prepare_service(&plan).await, Readiness::Ready);
 
     engine.allow_network_holders([name("notes")]);
     engine.outdate_for_holder(&plan).await.unwrap();
-    assert!(!engine.is_current(&service_status(&fixture).await, &plan).await);
+    assert!(!engine.is_service_current(&plan).await);
 
-    let started = engine.start(&notes, 1).await.unwrap();
+    let started = engine.start_service(&notes, 1).await.unwrap();
     kill_service(&fixture).await;
     engine.outdate_for_holder(&plan).await.unwrap();
-    assert_eq!(engine.prepare(&plan).await, Readiness::Ready);
+    assert_eq!(engine.prepare_service(&plan).await, Readiness::Ready);
     assert_eq!(service_status(&fixture).await.id, started.id, "it may have written files");
 
     engine.remove(&notes).await.unwrap();
@@ -140,7 +141,7 @@ async fn the_holders_of_standbys_wait_while_the_engine_is_busy() {
     let fixture = TestEngine::set_up().await;
     let engine = &fixture.engine;
     engine.allow_network_holders([plan().service]);
-    assert_eq!(engine.prepare(&plan()).await, Readiness::Ready);
+    assert_eq!(engine.prepare_service(&plan()).await, Readiness::Ready);
 
     for is_busy in [true, false] {
         engine.maintain_network_holders(|_| true, || is_busy).await.unwrap();
@@ -157,16 +158,16 @@ async fn a_holder_that_has_restarted_without_an_answer_serves_one_start() {
     let notes = name("notes");
     let engine = fixture.behind_proxy(|request| request.contains("/restart").then(String::new)).await;
     engine.allow_network_holders([plan().service]);
-    assert_eq!(engine.prepare(&plan()).await, Readiness::Ready);
+    assert_eq!(engine.prepare_service(&plan()).await, Readiness::Ready);
 
     // The holder is stopped in the first epoch, and used in the second.
     for epoch in [1, 2] {
         for _try in 0..2 {
-            assert!(engine.start(&notes, epoch).await.unwrap_err().is_temporary());
+            assert!(engine.start_service(&notes, epoch).await.unwrap_err().is_temporary());
         }
         docker(&fixture, &["restart", &holder(&fixture)]);
         engine.maintain_network_holders(|_| false, || false).await.unwrap();
-        assert!(engine.start(&notes, epoch).await.unwrap().address.is_some());
+        assert!(engine.start_service(&notes, epoch).await.unwrap().address.is_some());
         kill_service(&fixture).await;
     }
 

@@ -1,6 +1,7 @@
 //! The YaCy recipe with the stand-in, which implements YaCy's documented endpoints: a file under DATA persists, a slow
 //! stop gets its time, a kill does not wait.
 
+use crate::engine::AsService as _;
 use crate::engine::{TIMEOUT, TestEngine, name};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -47,7 +48,7 @@ fn plan_with(fixture: &TestEngine, stop_s: u64, password: Option<&str>, settings
 /// Starts YaCy and waits until the recipe's own probe succeeds.
 async fn start(fixture: &TestEngine, epoch: u64) -> IpAddr {
     let search = name("search");
-    let found = fixture.engine.start(&search, epoch).await.unwrap();
+    let found = fixture.engine.start_service(&search, epoch).await.unwrap();
 
     let begun = Instant::now();
     loop {
@@ -66,7 +67,7 @@ async fn yacy_keeps_its_data_after_a_slow_stop_and_a_kill() {
     let search = name("search");
     let plan = plan(&fixture, 12, None);
     assert_eq!(plan.stop_grace_s, 60);
-    assert_eq!(fixture.engine.prepare(&plan).await, Readiness::Ready);
+    assert_eq!(fixture.engine.prepare_service(&plan).await, Readiness::Ready);
     start(&fixture, 1).await;
 
     // The stop takes longer than Docker's default of 10 s.
@@ -81,7 +82,7 @@ async fn yacy_keeps_its_data_after_a_slow_stop_and_a_kill() {
     fixture.until(&search, "killed", |found| found.exit_code == Some(137)).await;
 
     fixture.engine.remove(&search).await.unwrap();
-    assert_eq!(fixture.engine.prepare(&plan).await, Readiness::Ready);
+    assert_eq!(fixture.engine.prepare_service(&plan).await, Readiness::Ready);
     start(&fixture, 3).await;
     assert_eq!(index(), "# started\n# stopped in order\n# started\n# started\n");
 }
@@ -108,7 +109,7 @@ async fn yacy_accepts_only_its_own_password_and_not_the_default() {
     let mut serve = async |password: Option<&'static str>| {
         epoch += 1;
         fixture.engine.remove(&search).await.unwrap();
-        assert_eq!(fixture.engine.prepare(&plan(&fixture, 0, password)).await, Readiness::Ready);
+        assert_eq!(fixture.engine.prepare_service(&plan(&fixture, 0, password)).await, Readiness::Ready);
         start(&fixture, epoch).await
     };
 
@@ -136,7 +137,10 @@ async fn what_a_person_sets_in_yacy_stays_unless_home_yaml_says_otherwise() {
     let mut serve = async |settings: YacySpec| {
         epoch += 1;
         fixture.engine.remove(&search).await.unwrap();
-        assert_eq!(fixture.engine.prepare(&plan_with(&fixture, 0, None, settings)).await, Readiness::Ready);
+        assert_eq!(
+            fixture.engine.prepare_service(&plan_with(&fixture, 0, None, settings)).await,
+            Readiness::Ready
+        );
         // The port is wrong, as after a change in home.yaml. The container's own port counts.
         YacyAdmin::of(&fixture.engine, &search, (start(&fixture, epoch).await, yacy::HTTP + 1).into())
             .await
@@ -190,7 +194,10 @@ async fn a_new_yacy_joins_the_public_network_only_on_request_and_an_existing_one
 
     let mut runs_in = async |settings: YacySpec, network: &str| {
         epoch += 1;
-        assert_eq!(fixture.engine.prepare(&plan_with(&fixture, 0, None, settings)).await, Readiness::Ready);
+        assert_eq!(
+            fixture.engine.prepare_service(&plan_with(&fixture, 0, None, settings)).await,
+            Readiness::Ready
+        );
         start(&fixture, epoch).await;
         fixture.engine.remove(&search).await.unwrap();
         let kept = std::fs::read_to_string(&file).unwrap();

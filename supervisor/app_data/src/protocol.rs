@@ -21,6 +21,9 @@ pub const ORDER_TIMEOUT: Duration = Duration::from_secs(110);
 #[derive(Debug, Serialize, Deserialize)]
 pub struct CopyRequest {
     pub app: thermidor_model::ServiceName,
+    /// The volume of a service that a live order is for. An app has only the one of its own name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volume: Option<thermidor_model::VolumeName>,
     /// A number that is drawn for each [`CopyOrder::Begin`]. It is valid only in the epoch in which that order arrived.
     pub session: u64,
     pub order: CopyOrder,

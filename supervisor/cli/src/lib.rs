@@ -150,7 +150,7 @@ enum CliCommand {
     ///
     /// The project has the current data, the secrets and the exact image versions. Nothing in the home changes.
     Export(apps::export::ExportArgs),
-    /// Copy files into an app or out of it.
+    /// Copy files into an app or a service, or out of it.
     ///
     /// It works on any radiator, and also while the app is stopped. Folders are copied with all that is in them.
     Cp(apps::cp::CpArgs),

@@ -12,26 +12,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use thermidor_host::paths::{Paths, this_program};
-use thermidor_model::failure::Failure;
+use thermidor_model::failure::{Failure, FailureKind};
 use thermidor_model::spec::{RecipeSpec, SecretName, ServiceSpec};
 use thermidor_model::state::State;
+use thermidor_model::telemetry::Readiness;
 use thermidor_model::{ServiceName, VolumeName};
 use thermidor_network::{LanPrefix, lan_prefixes};
 use thermidor_raft::Node;
 use thermidor_services::docker::{AppPlan, ContainerSpec, PREVIOUS_IMAGE};
 use thermidor_services::recipe::{self, ResolveInputs, VolumePlace};
 
-/// The configuration of each declared service's container, or why there is none.
-pub type ContainerPlans = BTreeMap<ServiceName, Result<ContainerSpec, Failure>>;
-
-/// The configuration of each app, or why there is none. An app is not in [`ContainerPlans`].
-pub type AppPlans = BTreeMap<ServiceName, Result<AppPlan, Failure>>;
+/// The plan of each declared service and app, or why there is none.
+pub type Plans = BTreeMap<ServiceName, Result<AppPlan, Failure>>;
 
 /// What the configurations depend on beside the state: [`BuildContexts::changes`], and for a web server the LAN.
 type PlanInputs = (u64, Option<BTreeSet<LanPrefix>>);
 
 /// The configurations for one applied state.
-type CachedPlans = (Arc<State>, PlanInputs, Arc<ContainerPlans>, Arc<AppPlans>);
+type CachedPlans = (Arc<State>, PlanInputs, Arc<Plans>);
 
 /// Writes the files that the container of a recipe reads, into a folder.
 pub type WriteFiles = dyn Fn(&State, &ServiceName, &RecipeSpec, &Path) -> anyhow::Result<()> + Send + Sync;
@@ -70,48 +68,39 @@ impl ContainerSpecs {
         }
     }
 
-    /// The configurations of the services for the present state.
-    pub fn plans(&self) -> Arc<ContainerPlans> {
-        self.all_plans().0
-    }
-
-    /// The configurations of the apps for the present state.
-    pub(crate) fn app_plans(&self) -> Arc<AppPlans> {
-        self.all_plans().1
-    }
-
-    /// The configurations of the services and of the apps, both for the same state.
-    pub(super) fn all_plans(&self) -> (Arc<ContainerPlans>, Arc<AppPlans>) {
+    /// The plans for the present state.
+    pub fn plans(&self) -> Arc<Plans> {
         let state = self.node.state().borrow();
         let mut cached = self.plans.lock();
         // An error is ignored here, because writing the web server's files reports it.
         let lan = state.spec().and_then(|home| home.web_server()).and_then(|_| lan_prefixes().ok());
         let changes = (self.build_contexts.changes(), lan);
-        if let Some((_, _, plans, apps)) =
-            cached.as_ref().filter(|(of, at, ..)| Arc::ptr_eq(of, &state) && *at == changes)
+        if let Some((_, _, plans)) =
+            cached.as_ref().filter(|(of, at, _)| Arc::ptr_eq(of, &state) && *at == changes)
         {
-            return (plans.clone(), apps.clone());
+            return plans.clone();
         }
 
-        let mut plans = ContainerPlans::new();
-        let mut apps = AppPlans::new();
+        let mut plans = Plans::new();
         for (name, spec) in state.spec().into_iter().flat_map(|home| &home.services) {
-            if spec.app.is_some() {
-                apps.insert(name.clone(), self.app_plan(&state, name, spec).map_err(|e| failure_of(&e)));
-            } else {
-                plans.insert(name.clone(), self.plan(&state, name, spec).map_err(|e| failure_of(&e)));
-            }
+            plans.insert(name.clone(), self.plan(&state, name, spec).map_err(|e| failure_of(&e)));
         }
 
+        let apps: Vec<&mut AppPlan> =
+            plans.values_mut().flatten().filter(|plan| !plan.is_service()).collect();
         if !apps.is_empty() {
             let roots = self.roots.lock().folder(&state, || roots_for_parts(&self.node, &state, &self.paths));
-            apps.values_mut().flatten().for_each(|plan| plan.trusted_roots.clone_from(&roots));
+            apps.into_iter().for_each(|plan| plan.trusted_roots.clone_from(&roots));
         }
 
         let plans = Arc::new(plans);
-        let apps = Arc::new(apps);
-        *cached = Some((state, changes, plans.clone(), apps.clone()));
-        (plans, apps)
+        *cached = Some((state, changes, plans.clone()));
+        plans
+    }
+
+    /// The plan of one service or app for the present state.
+    pub fn plan_of(&self, name: &ServiceName) -> anyhow::Result<AppPlan> {
+        Ok(self.plans().get(name).context("it is not declared in home.yaml")?.clone()?)
     }
 
     /// Where a service's volumes are on this radiator.
@@ -129,63 +118,30 @@ impl ContainerSpecs {
         Ok(volumes)
     }
 
-    fn app_plan(&self, state: &State, name: &ServiceName, spec: &ServiceSpec) -> anyhow::Result<AppPlan> {
-        let config = self.paths.service(name.as_str()).join("config");
-        let run = run_folder(&self.paths, name);
+    /// Plans a service or an app on its volumes, and writes the files that a recipe's container reads.
+    fn plan(&self, state: &State, name: &ServiceName, spec: &ServiceSpec) -> anyhow::Result<AppPlan> {
         let mut places = self.places(spec)?;
         let folders = spec.app.iter().flat_map(|app| app.shared_folders());
         for folder in folders.filter_map(|folder| state.declared_service(folder)) {
             places.extend(self.places(folder)?);
         }
 
-        let mut plan = self.app_plan_on(state, name, spec, &places, [&config, &run])?;
-        plan.leave_out_subnets(|network| state.network_awaits_import(name, network));
-        let project = state.spec().and_then(|home| home.unique_project(spec.app.as_deref()?));
-        Ok(AppPlan { project, host_folders: state.least_in_host_folders(name, self.node.id()), ..plan })
-    }
-
-    /// The configuration of an app's containers on this volume.
-    pub fn app_plan_on(
-        &self,
-        state: &State,
-        name: &ServiceName,
-        spec: &ServiceSpec,
-        volumes: &BTreeMap<VolumeName, VolumePlace>,
-        [config, run]: [&Path; 2],
-    ) -> anyhow::Result<AppPlan> {
-        let spec = &self.sealed.service(state, spec)?;
-        let app = spec.app.as_deref().context("it is not an app")?;
-        let app = &state.spec().map_or_else(|| app.clone(), |home| home.on_shared_networks(app));
-        let mut packed = BTreeMap::new();
-        for hash in app.all_parts().filter_map(|part| part.build.as_ref()?.hash.as_deref()) {
-            packed.insert(hash, self.build_contexts.for_build(state, hash)?);
-        }
-
-        let inputs = ResolveInputs {
-            volumes,
-            config,
-            run,
-            program: &this_program()?,
-            secret: &|secret| self.secret(state, secret),
-            context: &|hash| packed.get(hash).cloned().flatten(),
-        };
-        let version = |part: &str, image: &str| state.agreed_version(name, part, image).map(str::to_owned);
-        Ok(recipe::app::resolve(name, spec, app, &inputs, &version)?)
-    }
-
-    fn plan(&self, state: &State, name: &ServiceName, spec: &ServiceSpec) -> anyhow::Result<ContainerSpec> {
-        let volumes = self.places(spec)?;
         let config = self.paths.service(name.as_str()).join("config");
-        std::fs::create_dir_all(&config).with_context(|| config.display().to_string())?;
         let run = run_folder(&self.paths, name);
+        if spec.app.is_none() {
+            std::fs::create_dir_all(&config).with_context(|| config.display().to_string())?;
+        }
         if matches!(spec.recipe, Some(RecipeSpec::Vault(_))) {
             std::fs::create_dir_all(&run).with_context(|| run.display().to_string())?;
         }
-
         if let Some(recipe) = &spec.recipe {
             self.write_files(state, name, recipe, &config)?;
         }
-        self.plan_on(state, name, spec, &volumes, [&config, &run])
+
+        let mut plan = self.plan_on(state, name, spec, &places, [&config, &run])?;
+        plan.leave_out_subnets(|network| state.network_awaits_import(name, network));
+        let project = state.spec().and_then(|home| home.unique_project(spec.app.as_deref()?));
+        Ok(AppPlan { project, host_folders: state.least_in_host_folders(name, self.node.id()), ..plan })
     }
 
     pub fn write_files(
@@ -198,7 +154,7 @@ impl ContainerSpecs {
         (self.write_files)(state, name, recipe, folder)
     }
 
-    /// The container's configuration on these volumes, with these folders for its files and its sockets.
+    /// Plans a service or an app on these volumes, with these folders for its files and its sockets.
     pub fn plan_on(
         &self,
         state: &State,
@@ -206,23 +162,39 @@ impl ContainerSpecs {
         spec: &ServiceSpec,
         volumes: &BTreeMap<VolumeName, VolumePlace>,
         [config, run]: [&Path; 2],
-    ) -> anyhow::Result<ContainerSpec> {
-        let program = this_program()?;
+    ) -> anyhow::Result<AppPlan> {
         let spec = &self.sealed.service(state, spec)?;
-        let packed = match spec.build.as_ref().and_then(|build| build.hash.as_deref()) {
-            Some(hash) => self.build_contexts.for_build(state, hash)?,
-            None => None,
-        };
+        let of_parts = spec.app.iter().flat_map(|app| app.all_parts()).map(|part| &part.build);
+        let mut packed = BTreeMap::new();
+        for hash in of_parts.chain([&spec.build]).filter_map(|build| build.as_ref()?.hash.as_deref()) {
+            packed.insert(hash, self.build_contexts.for_build(state, hash)?);
+        }
 
         let inputs = ResolveInputs {
             volumes,
             config,
             run,
-            program: &program,
+            program: &this_program()?,
             secret: &|secret| self.secret(state, secret),
-            context: &|_| packed.clone(),
+            context: &|hash| packed.get(hash).cloned().flatten(),
         };
-        let mut plan = recipe::resolve(name, spec, &inputs)?;
+        let Some(app) = spec.app.as_deref() else {
+            return Ok(AppPlan::of_service(self.service_container(state, name, spec, &inputs)?));
+        };
+
+        let app = &state.spec().map_or_else(|| app.clone(), |home| home.on_shared_networks(app));
+        let version = |part: &str, image: &str| state.agreed_version(name, part, image).map(str::to_owned);
+        Ok(recipe::app::resolve(name, spec, app, &inputs, &version)?)
+    }
+
+    fn service_container(
+        &self,
+        state: &State,
+        name: &ServiceName,
+        spec: &ServiceSpec,
+        inputs: &ResolveInputs<'_>,
+    ) -> anyhow::Result<ContainerSpec> {
+        let mut plan = recipe::resolve(name, spec, inputs)?;
 
         // A vault reads the home's name only at its start, so a renamed home needs another container.
         if matches!(spec.recipe, Some(RecipeSpec::Vault(_)))
@@ -262,4 +234,18 @@ impl ContainerSpecs {
 /// The folder for the sockets between the daemon and a service's container.
 pub fn run_folder(paths: &Paths, service: &ServiceName) -> PathBuf {
     paths.run.join("services").join(service.as_str())
+}
+
+/// The containers of the services among these plans.
+pub fn service_containers(plans: &Plans) -> impl Iterator<Item = &ContainerSpec> {
+    plans.values().flatten().filter_map(AppPlan::service_container)
+}
+
+/// The readiness of a service that can't be planned for this reason.
+pub(crate) fn readiness_without_plan(failure: &Failure) -> Readiness {
+    if failure.kind == FailureKind::Awaited {
+        Readiness::Preparing(failure.text.clone())
+    } else {
+        Readiness::Failed(failure.clone())
+    }
 }

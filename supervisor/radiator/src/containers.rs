@@ -5,10 +5,10 @@ mod fallback;
 mod layers;
 mod listing;
 mod network_holders;
-mod planned;
 mod prepare;
 mod registration;
 mod replacement;
+pub(crate) mod unnamed_volumes;
 
 use super::container_specs::ContainerSpecs;
 use super::guard_client::GuardConnection;
@@ -16,7 +16,6 @@ use super::lease_page::GuardLeasePage;
 use super::observed::{SharedObserved, uptime_ms};
 use super::shared_listing::{SharedListing, list_after_events};
 use crate::apps::app_files::watch_adopted_jobs;
-use crate::health::own_volumes;
 use anyhow::Context as _;
 use futures::StreamExt;
 use futures::future::BoxFuture;
@@ -109,8 +108,7 @@ impl Containers {
             self.shared.lock().assume_containers(registered);
         }
 
-        let state = self.node.state().borrow();
-        let is_alive = |found: &ContainerStatus| self.is_alive(&state, found);
+        let is_alive = |found: &ContainerStatus| self.is_alive(found);
         if self.shared.lock().record_engine_failure(error.to_string(), Instant::now(), is_alive) {
             self.announce_change();
         }
@@ -155,6 +153,7 @@ impl Worker for ContainerMonitor {
         self.workers.spawn(network_holders::NetworkHolderKeeper::new(containers.clone()));
         self.workers.spawn(completions::CompletionRecorder::new(containers.clone()));
         self.workers.spawn(layers::RunRecorder::new(containers.clone()));
+        self.workers.spawn(unnamed_volumes::UnnamedVolumeAdder::new(containers.clone()));
         self.workers.spawn(layers::LayerMonitor::new(containers.clone()));
     }
 
@@ -258,12 +257,16 @@ impl Worker for EngineEventFollower {
     }
 }
 
-/// Removes stopped containers of services that are no longer declared, unless they lead to data.
+/// Removes stopped containers of services that are no longer declared. What they have outside their volumes is set aside.
 async fn remove_strays(containers: &Containers) {
     let state = containers.node.state().borrow();
-    let strays = own_volumes::strays_without_data(&containers.shared.lock(), &state);
+    let strays: Vec<ServiceName> = {
+        let observed = containers.shared.lock();
+        let stopped = observed.containers().iter().filter(|(_, seen)| !seen.status.running);
+        stopped.map(|(name, _)| name.clone()).filter(|name| !state.services.contains_key(name)).collect()
+    };
     for service in strays {
-        match containers.engine.remove_unless_it_has_data(&service).await {
+        match containers.engine.remove(&service).await {
             Ok(()) => info!(%service, "removed its container: the service is no longer declared"),
             Err(e) => warn!(%service, "can't remove the container of a removed service: {e}"),
         }

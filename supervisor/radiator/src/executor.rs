@@ -1,32 +1,23 @@
 //! Carries out one step. Decides nothing: the step and its epoch come from the reconciler.
 
-use super::containers::{Containers, KILL_TIMEOUT};
-use super::networks;
-use crate::apps::app_steps;
+pub(crate) mod start;
+mod stop;
+
+use super::containers::Containers;
 use crate::ingress::held_replies;
 use crate::volumes::{VolumeError, Volumes};
 use anyhow::{Context as _, bail};
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
-use thermidor_fence::ServiceClock;
 use thermidor_host::slowness;
 use thermidor_host::ticks::within;
 use thermidor_model::reconcile::Step;
-use thermidor_model::state::Phase;
 use thermidor_model::{Command, Outcome, ServiceName, VolumeName};
 use thermidor_raft::Node;
-use thermidor_services::docker::{EngineError, cgroup_of, ignores_sigterm};
 
 /// The time limit for a command to the home.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// How long the engine may take to report an end once the process is gone, and how often it is asked.
-const END_REPORT_TIMEOUT: Duration = Duration::from_secs(1);
-const END_REPORT_POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-/// How often a move checks whether the container has ended.
-const CGROUP_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How long to wait after a lease was given back before the service's next step.
 const GIVE_BACK_DELAY: Duration = Duration::from_millis(200);
@@ -97,25 +88,15 @@ pub async fn execute(
                     return Ok(());
                 }
                 crate::images::image_versions::ensure_not_outdated(containers, &state, service).await?;
-                match state.declared_app(service) {
-                    Some(_) => app_steps::start(containers, service, *epoch).await,
-                    None => start(containers, service, *epoch, began).await,
-                }
+                start::start(containers, service, *epoch).await
             };
             containers.around_start(&state, service, Box::pin(starting)).await?;
         }
-        Step::StopParts { epoch } => app_steps::stop_parts(containers, service, *epoch).await?,
-        Step::Stop { epoch } if containers.runs_as_app(service) => {
-            app_steps::stop(containers, service, *epoch).await?;
-        }
-        Step::Stop { epoch } => stop(containers, service, *epoch).await?,
+        Step::StopParts { epoch } => stop::stop_parts(containers, service, *epoch).await?,
+        Step::Stop { epoch } => stop::stop(containers, service, *epoch).await?,
         Step::Kill => {
             containers.guard.end_pause(service).await;
-            if containers.runs_as_app(service) {
-                app_steps::kill(containers, service).await?;
-            } else {
-                kill(containers, service).await?;
-            }
+            stop::kill(containers, service).await?;
         }
         Step::Detach { volumes: unwanted, force } => {
             detach(containers, volumes, service, unwanted, *force).await?
@@ -174,150 +155,6 @@ async fn give_back(containers: &Containers, service: &ServiceName, epoch: u64) -
 
 fn elapsed_ms(began: Instant) -> u64 {
     began.elapsed().as_millis() as u64
-}
-
-async fn start(
-    containers: &Containers,
-    service: &ServiceName,
-    epoch: u64,
-    began: Instant,
-) -> anyhow::Result<()> {
-    networks::before_start(containers, service).await?;
-    containers.shared.lock().begin_start(service);
-
-    // Registered before the start: if the lease ends from now on, the guard kills what the start produces.
-    containers
-        .register_container(service, epoch)
-        .await
-        .context("registering the container with the guard")?;
-
-    containers.shared.lock().record_start_request(service);
-    let started =
-        containers.engine.start_leased(service, epoch, || containers.has_lease(service, epoch)).await;
-    containers.shared.lock().record_start_return(service);
-    match &started {
-        Ok(started) => containers.record_started(started).await,
-        Err(_) => containers.refresh().await,
-    }
-
-    if let Err(refused @ EngineError::Refused { .. }) = &started {
-        let mut observed = containers.shared.lock();
-        observed.record_refused_start(service, epoch, refused.to_string(), Instant::now());
-    }
-    started.context("starting the container")?;
-    tracing::info!(%service, epoch, ms = elapsed_ms(began), "started its container");
-
-    let registered = containers.register_cgroup(service, epoch).await;
-    if registered.is_err() && !ended_by_itself(containers, service, epoch).await {
-        // The lease ended during the start: nothing else would stop the container now.
-        kill(containers, service).await?;
-    }
-    registered.context("registering the container with the guard")
-}
-
-/// Whether the container that was just started has ended without being killed. The engine reports an end later than the
-/// kernel, and an end that looks like ours would not be counted, so this waits for the report, unless the lease is
-/// lost.
-async fn ended_by_itself(containers: &Containers, service: &ServiceName, epoch: u64) -> bool {
-    let deadline = Instant::now() + END_REPORT_TIMEOUT;
-    loop {
-        containers.refresh().await;
-        if !containers.shared.lock().is_running(service) {
-            return true;
-        }
-        if !containers.has_lease(service, epoch) || Instant::now() >= deadline {
-            return false;
-        }
-        tokio::time::sleep(END_REPORT_POLL_INTERVAL).await;
-    }
-}
-
-async fn stop(containers: &Containers, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
-    let state = containers.node.state().borrow();
-    let spec = state.declared_service(service);
-    let grace = Duration::from_secs(spec.map_or(10, |s| s.stop_grace_s));
-    containers.shared.lock().begin_stop(service);
-    tracing::info!(%service, epoch, "stopping, within {} s", grace.as_secs());
-
-    // The process is inspected before the first signal: a program that is ending may have no handler any more.
-    let pid = containers.shared.lock().container(service).and_then(|c| c.status.pid);
-    let grace = match spec.zip(pid) {
-        Some((spec, pid)) => {
-            (containers.hooks.before_stop)(containers, service, spec, pid).await.unwrap_or(grace)
-        }
-        None => grace,
-    };
-    let grace_without_engine = if pid.is_some_and(ignores_sigterm) { Duration::ZERO } else { grace };
-
-    let phase = state.services.get(service).map(|placed| &placed.phase);
-    let is_moving = matches!(phase, Some(Phase::Stop { next: Some(next) }) if *next != containers.node.id());
-    let stopped = tokio::select! {
-        stopped = containers.engine.stop(service, grace) => stopped,
-        Some(()) = until_ended(pid), if is_moving => {
-            containers.shared.lock().record_early_end(service);
-            containers.announce_change();
-            return Ok(());
-        }
-    };
-    let Err(error) = stopped else {
-        containers.refresh().await;
-        return Ok(());
-    };
-
-    let stopped = match pid {
-        Some(pid) => {
-            tracing::warn!(%service, epoch, "stopping it without the engine: {error}");
-            let clock = ServiceClock::new(&containers.paths.run, service.as_str());
-            stop_without_engine(pid, clock.sleep(grace_without_engine))
-                .await
-                .context("stopping the container without the engine")
-        }
-        None => Err(anyhow::anyhow!("stopping the container: {error}")),
-    };
-
-    if !error.is_temporary() {
-        containers.refresh().await;
-        return stopped;
-    }
-    if stopped.is_ok() {
-        containers.shared.lock().set_ended(service);
-    }
-    // Asking the engine again would only take time.
-    containers.record_engine_failure(&error);
-    stopped
-}
-
-/// Waits until the container's control group is empty. Returns `None` if only the engine can tell.
-async fn until_ended(pid: Option<u32>) -> Option<()> {
-    let cgroup = cgroup_of(pid?).ok()?;
-    while !thermidor_fence::is_empty(cgroup.folder()).ok()? {
-        tokio::time::sleep(CGROUP_POLL_INTERVAL).await;
-    }
-    Some(())
-}
-
-/// Returns once nothing runs in the container's control group.
-async fn stop_without_engine(pid: u32, grace: impl Future<Output = ()>) -> anyhow::Result<()> {
-    let cgroup = cgroup_of(pid).with_context(|| format!("control group of process {pid}"))?;
-    Ok(thermidor_fence::stop(cgroup.folder(), pid, grace).await?)
-}
-
-async fn kill(containers: &Containers, service: &ServiceName) -> anyhow::Result<()> {
-    containers.shared.lock().begin_stop(service);
-    let pid = containers.shared.lock().container(service).and_then(|c| c.status.pid);
-    // The control group is killed first: the engine may hang, and a process that writes must not wait for it.
-    if let Some(pid) = pid {
-        let fenced = tokio::task::spawn_blocking(move || {
-            anyhow::Ok(thermidor_fence::kill(cgroup_of(pid)?.folder(), slowness::stretched(KILL_TIMEOUT))?)
-        });
-        if let Err(e) = fenced.await? {
-            tracing::warn!(%service, "can't kill it through its control group, asking the engine: {e:#}");
-        }
-    }
-
-    let killed = containers.engine.kill(service).await;
-    containers.refresh().await;
-    killed.context("killing the container")
 }
 
 async fn propose(node: &Node, command: Command) -> anyhow::Result<()> {

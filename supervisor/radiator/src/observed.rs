@@ -208,6 +208,8 @@ impl Observed {
             current: s.is_current,
         };
         let awaiting = self.containers.iter().filter(|(_, seen)| seen.awaits_image);
+        let only_commands =
+            self.containers.iter().filter(|(_, seen)| seen.status.running && !seen.status.main().running);
 
         Actual {
             containers: self.containers.iter().map(|(n, s)| (n.clone(), container(s))).collect(),
@@ -223,6 +225,7 @@ impl Observed {
             stopped_for_backup: self.services.names_where(ServiceRecord::is_stopped_for_backup),
             used_folders: self.used_folders().map(|(app, folders)| (app.clone(), folders.clone())).collect(),
             to_restart: self.services.names_where(|it| it.needs_restart),
+            only_commands: only_commands.map(|(name, _)| name.clone()).collect(),
             apps: self.apps.due(),
         }
     }

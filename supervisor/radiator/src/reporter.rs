@@ -2,7 +2,8 @@
 
 use super::observed::{Observed, SharedObserved};
 use super::thermostat_dial::{Measurements, ThermostatDial};
-use crate::health::{loose_data, own_volumes};
+use crate::containers::unnamed_volumes;
+use crate::health::loose_data;
 use crate::images::image_age;
 use crate::ingress::blocked_ports::BlockedPorts;
 use crate::leader::Leader;
@@ -15,7 +16,7 @@ use std::time::{Duration, Instant};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::slowness;
 use thermidor_host::ticks::{next_tick, within};
-use thermidor_model::problem::{Problem, ProblemCode, ProblemSubject};
+use thermidor_model::problem::ProblemSubject;
 use thermidor_model::telemetry::{Readiness, Report};
 use thermidor_model::tie_breaker::TieReport;
 use thermidor_model::{NodeId, ServiceName, State};
@@ -146,10 +147,7 @@ fn build_report(node: NodeId, observed: &Observed, state: &State, climate: Measu
 
     let radiator = ProblemSubject::Radiator { name: state.name_of(node) };
     let mut problems = observed.problems(&radiator);
-    let own = |code, text: String| Problem::new(code, text).about(radiator.clone());
-    problems.extend(
-        own_volumes::warnings(observed, state).into_iter().map(|text| own(ProblemCode::FilesKept, text)),
-    );
+    problems.extend(unnamed_volumes::problems(observed, state));
     problems.extend(loose_data::problems(observed, state, node));
     problems.extend(climate.problems);
 
@@ -211,7 +209,7 @@ fn tie_report(observed: &Observed, state: &State, gives_up: bool) -> Option<TieR
 fn unagreed_image(observed: &Observed, state: &State, service: &ServiceName) -> Option<String> {
     let declared = state.declared_service(service)?;
     let name = declared.image.as_deref().filter(|name| declared.build.is_none() && !name.contains('@'))?;
-    let id = &observed.container(service).filter(|container| container.is_current)?.status.image;
+    let id = &observed.container(service).filter(|container| container.is_current)?.status.main().image;
     (state.image_version(service, name).is_none() && !id.is_empty()).then(|| id.clone())
 }
 

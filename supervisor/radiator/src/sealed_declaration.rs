@@ -345,7 +345,7 @@ mod tests {
             Arc::new(|_, _, _, _| Ok(())),
         );
         let hashes = || {
-            let app = specs.app_plans()["wiki"].as_ref().unwrap().hash();
+            let app = specs.plans()["wiki"].as_ref().unwrap().hash();
             (app, specs.plans()["notes"].as_ref().unwrap().hash())
         };
         let is_in_clear = || serde_json::to_string(&*home.state()).unwrap().contains("hunter2");

@@ -122,9 +122,12 @@ async fn check_service(
         return Ok(());
     }
 
-    let plan =
-        containers.specs.plans().get(service).map(|plan| plan.as_ref().ok().map(|plan| plan.image.clone()));
-    let Some(image) = plan.flatten() else { return Ok(()) };
+    let plan = containers
+        .specs
+        .plans()
+        .get(service)
+        .and_then(|plan| Some(plan.as_ref().ok()?.service_container()?.image.clone()));
+    let Some(image) = plan else { return Ok(()) };
     let due_since_ms = watch.due_since_ms.take();
     if let Some(prepared) = &record.prepared {
         return install_prepared(containers, &state, service, &image, prepared, wait_s).await;

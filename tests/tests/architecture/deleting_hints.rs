@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 const DELETING: [&str; 5] = ["volume rm", "rm -r`", "--delete-data", "down --volumes", "system prune"];
 
 /// The files that may name such a command, each with its reason.
-const ALLOWED: [(&str, &str); 15] = [
+const ALLOWED: [(&str, &str); 14] = [
     ("model/src/refusal/member.rs", "it says first how to keep the data"),
     ("supervisor/api/src/status/behind.rs", "it says first how to keep the data of a removed service"),
     ("supervisor/api/src/verdict/table.rs", "it has the usual words of those problems"),
@@ -24,7 +24,6 @@ const ALLOWED: [(&str, &str); 15] = [
     ("supervisor/page/src/screens/apps.rs", "it says first how to get the data back"),
     ("supervisor/page/src/screens/store.rs", "it says that the data is kept until then"),
     ("supervisor/api/src/repair.rs", "it deletes only a snapshot, and says first to check the files"),
-    ("supervisor/radiator/src/health/own_volumes.rs", "it says first how to get the data back"),
     ("supervisor/radiator/src/health/disk_space.rs", "it says first how to get the data back"),
 ];
 

@@ -238,9 +238,12 @@ fn data_outside_the_volumes_stays_until_it_has_one_and_outlives_a_failover() -> 
     // Only the app without such data follows the heat.
     set_cold(&home, "salon", false)?;
     set_cold(&home, "bureau", true)?;
-    wait_until_on(&home, "plain", "bureau")?;
+    // What an image declares as `VOLUME` moves with its service.
+    for service in ["plain", "cache"] {
+        wait_until_on(&home, service, "bureau")?;
+    }
     let status = home.wait(APP_TIMEOUT_S, "the status", |status| status.quorum)?;
-    for (service, path) in [("wiki", "/app/data/db"), ("diary", "/app/data/db"), ("cache", "/data")] {
+    for (service, path) in [("wiki", "/app/data/db"), ("diary", "/app/data/db")] {
         let reason = &status.service(service).context("it is declared")?.reason;
         ensure!(reason.contains(&format!("stays on salon: it keeps data in {path}")), "{reason}");
         let refusal = home.expect_refusal_on("salon", &["move", service, "cave"])?;
@@ -251,13 +254,11 @@ fn data_outside_the_volumes_stays_until_it_has_one_and_outlives_a_failover() -> 
     home.run_here(&["restart", "wiki"])?;
     assert_eq!(radiator_of(&home, "wiki")?.name(), "salon");
     follow_the_hints(&home)?;
-    declare(&home, &apps, &CACHE.replace("'redis:7'", "'redis:7', disposable: [ /data ]"))?;
+    declare(&home, &apps, CACHE)?;
     in_web(&home, "wiki", "grep /etc/app.conf /proc/mounts")?;
     wait_for_no_problem_with(&home, "wiki ")?;
 
-    for service in ["wiki", "cache"] {
-        wait_until_on(&home, service, "bureau")?;
-    }
+    wait_until_on(&home, "wiki", "bureau")?;
     assert_eq!(in_web(&home, "wiki", READ_ROW)?, "42");
     assert_eq!(in_web(&home, "wiki", "cat /etc/app.conf")?, "mine");
 

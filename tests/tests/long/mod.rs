@@ -49,6 +49,7 @@ mod router_forwards;
 mod search;
 mod secrets_at_rest;
 mod server_trust;
+mod service_data;
 mod shrinking_home;
 mod shutdowns;
 mod site_names;

@@ -51,8 +51,11 @@ fn image_changes(was: &ServiceSpec, now: &ServiceSpec) -> Vec<ImageChange> {
     new_images.iter().filter_map(change).collect()
 }
 
+/// A new image may have further folders in the unnamed volume, or be the first to need that volume.
 pub(super) fn has_same_volumes(was: &ServiceSpec, now: &ServiceSpec) -> bool {
-    was.volumes.iter().map(|mount| &mount.volume).eq(now.volumes.iter().map(|mount| &mount.volume))
+    let [old, new] = [was, now]
+        .map(|service| service.volumes.iter().filter(|mount| !mount.is_unnamed).map(|mount| &mount.volume));
+    old.eq(new) && was.unnamed_volume().is_none_or(|volume| Some(volume) == now.unnamed_volume())
 }
 
 /// Takes from a service the ports and sites that others have got since it had them.

@@ -178,7 +178,7 @@ impl State {
 
 impl Update {
     /// Drops the snapshots of ended updates. An update that is under way still needs its snapshot, and keeps it.
-    pub(super) fn drop_ended_snapshots(&mut self) {
+    pub(crate) fn drop_ended_snapshots(&mut self) {
         if self.awaits_undo() {
             self.drop_snapshot();
         }

@@ -271,7 +271,13 @@ fn read(
         (PortSpec { published: port.published, target: port.target, proxy_protocol: false }, *place)
     });
     let ports: Vec<_> = tcp.collect();
-    let mount = MountSpec { volume: volume_name.clone(), path: "/".into(), read_only: false, subpath: None };
+    let mount = MountSpec {
+        volume: volume_name.clone(),
+        path: "/".into(),
+        read_only: false,
+        subpath: None,
+        is_unnamed: false,
+    };
     let spec = ServiceSpec {
         ports: ports.iter().map(|(port, _)| *port).collect(),
         volumes: vec![mount.clone()],

@@ -23,6 +23,9 @@ pub(super) fn image_volumes(
     declared: &serde_json::Value,
     lent: &[Vec<BindMount>],
 ) -> Vec<BindMount> {
+    // The folders of a service's image are among its planned mounts, in the volume that the home gives it.
+    let Some(volume) = &plan.volume else { return Vec::new() };
+
     let mounted = part.spec.mounts.iter().map(|mount| &mount.path).chain(part.container.tmpfs.keys());
     let mut mounted: BTreeSet<PathBuf> = mounted.map(|path| plain(path)).collect();
 
@@ -36,11 +39,11 @@ pub(super) fn image_volumes(
     let declared: BTreeSet<PathBuf> =
         declared.as_object().into_iter().flatten().map(|(path, _)| plain(path)).collect();
     let bind = |path: &PathBuf| BindMount {
-        host: plan.folder.clone(),
+        host: volume.folder.clone(),
         subpath: Some(format!("unnamed/{name}/{}", path.display())),
         path: format!("/{}", path.display()),
         read_only: false,
-        mountpoint: plan.mountpoint.clone(),
+        mountpoint: volume.mountpoint.clone(),
         seed: true,
     };
     binds.extend(declared.difference(&mounted).map(bind));
@@ -48,7 +51,7 @@ pub(super) fn image_volumes(
 }
 
 /// Normalises a path in a container: the result has no root, `.` or `..`.
-pub(super) fn plain(path: &str) -> PathBuf {
+pub(in crate::docker) fn plain(path: &str) -> PathBuf {
     let mut plain = PathBuf::new();
     for part in Path::new(path).components() {
         match part {
@@ -63,20 +66,20 @@ pub(super) fn plain(path: &str) -> PathBuf {
 }
 
 /// A name in a folder of a volume.
-pub(super) struct VolumeEntry<'a> {
+pub(in crate::docker) struct VolumeEntry<'a> {
     pub folder: OwnedFd,
     pub name: &'a OsStr,
 }
 
 impl<'a> VolumeEntry<'a> {
     /// Opens the folder of the entry `below` the root, and creates the folders above the entry.
-    pub(super) fn at(root: &Path, below: &'a Path) -> io::Result<Self> {
+    pub(in crate::docker) fn at(root: &Path, below: &'a Path) -> io::Result<Self> {
         let (above, name) = below.parent().zip(below.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
         Ok(Self { folder: create_below(root, above)?, name })
     }
 
     /// The type of the entry, or `None` if nothing has that name. A link is an error.
-    pub(super) fn kind(&self) -> io::Result<Option<FileType>> {
+    pub(in crate::docker) fn kind(&self) -> io::Result<Option<FileType>> {
         match statat(&self.folder, self.name, AtFlags::SYMLINK_NOFOLLOW) {
             Ok(found) => match FileType::from_raw_mode(found.st_mode) {
                 FileType::Symlink => Err(io::Error::other("it is a link, which may lead out of the volume")),
@@ -88,7 +91,7 @@ impl<'a> VolumeEntry<'a> {
     }
 }
 
-pub(super) fn subpath(bind: &BindMount) -> &Path {
+pub(in crate::docker) fn subpath(bind: &BindMount) -> &Path {
     Path::new(bind.subpath.as_deref().unwrap_or_default())
 }
 
@@ -172,7 +175,7 @@ pub(super) fn remove_holders(placeholders: &Placeholders) -> Result<(), EngineEr
 
 /// The sources that are single files. A shared folder may have a folder at the same path of its own volume.
 pub(super) fn file_sources(plan: &AppPlan) -> BTreeSet<PathBuf> {
-    plan.files.iter().map(|at| plan.folder.join(at)).collect()
+    plan.volume.iter().flat_map(|volume| plan.files.iter().map(|at| volume.folder.join(at))).collect()
 }
 
 /// Prepares the mounts for a start: creates the folders that are missing, and fails if a file is missing. Blocks.
@@ -184,6 +187,9 @@ pub(super) fn make_mountable(binds: &[BindMount], files: &BTreeSet<PathBuf>) -> 
                     io::Error::other("the file is not in the volume: run `thermidor apply` again")
                 })
             })
+        } else if bind.subpath.is_none() {
+            // This is the root of a volume, or a folder or file of the daemon.
+            bind.host.metadata().map(|found| FileType::from_raw_mode(found.mode()))
         } else {
             kind_or_folder(&bind.host, subpath(bind))
         };

@@ -1,5 +1,5 @@
 //! Decides which parts get a network holder. Parts in a chain of dependencies do, because their start times add up,
-//! unless the part or a tool could notice the holder.
+//! unless the part or a tool could notice the holder. A service does if clients wait for its start.
 
 use super::plan::AppPlan;
 use thermidor_model::spec::{EngineOptions, MountSource, PartNetwork};
@@ -12,7 +12,12 @@ impl AppPlan {
 }
 
 pub(super) fn gets_holder(plan: &AppPlan, name: &str) -> bool {
-    let Some(part) = plan.parts.get(name).map(|part| &part.spec) else { return false };
+    let Some(planned) = plan.parts.get(name) else { return false };
+    if planned.is_service {
+        return planned.container.wants_holder();
+    }
+
+    let part = &planned.spec;
     let PartNetwork::Joined(networks) = &part.network else { return false };
 
     let all = || plan.parts.values().chain(plan.on_demand.values()).map(|other| &other.spec);

@@ -3,7 +3,7 @@
 use super::label::FoundPart;
 use super::plan::{AppPlan, PartPlan, short_hash};
 use super::replace::is_replaceable;
-use crate::docker::{ContainerStatus, Engine, EngineError};
+use crate::docker::{Engine, EngineError};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::spec::PartName;
@@ -46,12 +46,11 @@ impl Engine {
             let status = self.container_status(plan.service.clone(), &part.inspected);
             let is_planned = status.plan_hash == plan.part_hash(planned)
                 || (name != job && is_replaceable(plan, part, &status));
-            let as_service = ContainerStatus { plan_hash: planned.container.hash(), ..status };
-            if !is_planned || !self.is_current(&as_service, &planned.container).await {
+            if !is_planned || !self.has_planned_image(&status, &planned.container.image).await {
                 return Ok(None);
             }
 
-            let id = as_service.image;
+            let id = status.image;
             let mut names = BTreeSet::from_iter(self.version_names(&id, &planned.container.image).await?);
             names.insert(self.image_identity(&id).await?.unwrap_or(id));
             images.insert(name.clone(), names);
@@ -62,7 +61,7 @@ impl Engine {
 
     /// Whether a job has completed in a container of an earlier version, which recorded only the jobs under `once:`.
     pub async fn has_completed_unrecorded(&self, plan: &AppPlan, job: &str) -> Result<bool, EngineError> {
-        let found = self.container_of_part(&plan.service, job).await?.and_then(FoundPart::of);
+        let found = self.container_of_part(&plan.service, job).await?.map(FoundPart::of);
         Ok(found.is_some_and(|FoundPart { inspected, label, .. }| {
             let state = &inspected.state;
             !label.records_completion

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::PartName;
+use thermidor_model::update::WHOLE_SERVICE;
 
 /// The label that holds a [`PartLabel`] as JSON.
 pub(super) const LABEL_CREATION: &str = "thermidor.creation";
@@ -53,11 +54,17 @@ pub(super) struct FoundPart {
 }
 
 impl FoundPart {
-    pub(super) fn of(inspected: Inspected) -> Option<Self> {
-        let name = inspected.label(LABEL_PART)?.clone();
+    pub(super) fn of(inspected: Inspected) -> Self {
+        let name = inspected.label(LABEL_PART).map_or(WHOLE_SERVICE, String::as_str).to_owned();
         // A container whose label can't be read is created again, because its wiring differs from the default.
         let label = inspected.label(LABEL_CREATION).and_then(|text| serde_json::from_str(text).ok());
-        Some(Self { name, inspected, label: label.unwrap_or_default() })
+        Self { name, inspected, label: label.unwrap_or_default() }
+    }
+
+    /// Whether version 0.2.0 or an earlier one has created this container for a service. It has no control group above
+    /// its own. It stays until something else replaces it, so that an upgrade takes no files from it.
+    pub(super) fn is_ungrouped(&self) -> bool {
+        self.name == WHOLE_SERVICE && self.inspected.label(LABEL_CREATION).is_none()
     }
 
     /// The epoch of a one-off command, or `None` for a part of the Compose file.

@@ -1,9 +1,10 @@
-//! Apps: several containers, their parts, that lie below one control group and count as one.
+//! Prepares, starts and stops apps and services. An app has several containers, its parts, that lie below one control
+//! group and count as one. A service is an app with one part.
 
 pub mod attached;
-mod epochs;
 mod exec;
-mod folders;
+pub(super) mod folders;
+mod former_contents;
 mod held_parts;
 pub(super) mod job_inputs;
 mod label;

@@ -21,10 +21,12 @@ fn encloses(outer: &BindMount, inner: &BindMount) -> bool {
 }
 
 /// The volumes in which another container may enclose one of these mounts, or be enclosed by one.
-fn contested_volumes(own: &Path, binds: &[BindMount], of_app: &[BindMount]) -> BTreeSet<PathBuf> {
+/// `own` is the volume of an app, beside which it mounts only shared folders. A service shares nothing.
+fn contested_volumes(own: Option<&Path>, binds: &[BindMount], of_app: &[BindMount]) -> BTreeSet<PathBuf> {
+    let is_shared = |bind: &BindMount| own.is_some_and(|own| bind.host != own);
     let is_nested =
         |bind: &BindMount| of_app.iter().any(|other| encloses(other, bind) || encloses(bind, other));
-    binds.iter().filter(|bind| bind.host != own || is_nested(bind)).map(|bind| bind.host.clone()).collect()
+    binds.iter().filter(|bind| is_shared(bind) || is_nested(bind)).map(|bind| bind.host.clone()).collect()
 }
 
 /// The containers that write anywhere in a mount that encloses one of `binds`. All of them count, because a folder
@@ -71,7 +73,8 @@ impl Engine {
         let mut volume_locks = Vec::new();
         let mut pauses = Vec::new();
         // A container that started at the same time would not be paused.
-        for volume in contested_volumes(&plan.folder, &binds, &of_app) {
+        let own = plan.volume.as_ref().map(|volume| volume.folder.as_path());
+        for volume in contested_volumes(own, &binds, &of_app) {
             let key = volume.display().to_string();
             volume_locks.push(self.apps.lock(key).await);
         }
@@ -174,7 +177,7 @@ mod tests {
             ("/wiki", "folder/data/logs", 1),
             ("/media", "folder", 1),
         ] {
-            let found = contested_volumes(Path::new("/wiki"), &mounts(volume, at, false), &of_app);
+            let found = contested_volumes(Some(Path::new("/wiki")), &mounts(volume, at, false), &of_app);
             assert_eq!(found.len(), count, "{volume}/{at}");
         }
     }

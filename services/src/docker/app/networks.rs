@@ -1,6 +1,7 @@
-//! The engine's networks of an app: one bridge for each that it declares, and what it shares with other apps.
+//! The engine's networks of an app: one bridge for each that it declares, and what it shares with other apps. A service
+//! has one bridge with a small subnet.
 
-use super::plan::AppPlan;
+use super::plan::{AppPlan, SERVICE_NETWORK};
 use crate::docker::network::{ListedNetwork, NewNetwork, routes, used_subnets, with_gateway};
 use crate::docker::{Engine, EngineError, LABEL_HOME, LABEL_PLAN, LABEL_SERVICE};
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,8 +37,11 @@ impl Engine {
 
         // Keep the networks that are as planned, and remove the rest.
         for network in found {
-            let key = key_of(&network);
-            match key.filter(|key| network.label(LABEL_PLAN) == Some(&plan.network_hash(key))) {
+            // The network of a service has no settings that could change.
+            let is_as_planned = |key: &&String| {
+                *key == SERVICE_NETWORK || network.label(LABEL_PLAN) == Some(&plan.network_hash(key))
+            };
+            match key_of(&network).filter(is_as_planned) {
                 Some(key) => {
                     own.insert(key.clone(), network);
                 }
@@ -57,7 +61,7 @@ impl Engine {
             check_subnets(key, declared, &others, &routes)?;
 
             let wanted = self.new_app_network(plan, key, &used_subnets(&others, &routes))?;
-            let what = format!("create the network {key} of {}", plan.service);
+            let what = format!("create the network of {}", super::plan::display_name(&plan.service, key));
             let is_podman = self.facts().await?.is_podman;
             own.insert(key.clone(), self.create_network(&wanted, is_podman, what).await?);
         }
@@ -106,8 +110,7 @@ impl Engine {
             let owner = network.label(name).map(String::as_str);
             let is_selected = network.label(home) == Some(&self.config.home)
                 && service.is_none_or(|service| owner == Some(service.as_str()));
-            // The network of a service with that name has no such label.
-            if is_selected && network.label(LABEL_PLAN).is_some() {
+            if is_selected {
                 self.remove_network(&network).await?;
             }
         }
@@ -129,6 +132,7 @@ impl Engine {
     fn network_name(&self, plan: &AppPlan, key: &str) -> String {
         match plan.shared_name(key) {
             Some(name) => self.shared_network_name(name),
+            None if key == SERVICE_NETWORK => self.container(&plan.service),
             None => format!("{}_{key}", self.container(&plan.service)),
         }
     }
@@ -161,7 +165,8 @@ impl Engine {
 
         let name = self.network_name(plan, key);
         let is_sealed = self.is_trial;
-        Ok(NewNetwork { name, bridge, settings, has_name_server: !is_sealed, is_sealed, labels })
+        let has_name_server = !is_sealed && key != SERVICE_NETWORK;
+        Ok(NewNetwork { name, bridge, settings, has_name_server, is_sealed, labels })
     }
 }
 

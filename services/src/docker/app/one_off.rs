@@ -4,9 +4,9 @@
 use super::attached::{AttachedCommand, CommandId, DETACH_KEYS, UserCommand};
 use super::folders::{file_sources, make_mountable, subpath};
 use super::label::{FoundPart, LABEL_ONE_OFF};
-use super::plan::{AppPlan, PartPlan};
+use super::plan::{AppPlan, PartPlan, display_name};
 use super::wiring::{PartWiring, wire_in_order};
-use crate::docker::lifecycle::{not_prepared, planned_mounts, require_mounted};
+use crate::docker::lifecycle::{not_prepared, planned_mounts, require_all_mounted};
 use crate::docker::{Engine, EngineError, LABEL_HOME, LABEL_PART};
 use bollard::query_parameters::AttachContainerOptionsBuilder;
 use serde_json::{Value, json};
@@ -25,12 +25,20 @@ impl Engine {
         has_lease: impl FnOnce() -> bool,
     ) -> Result<AttachedCommand, EngineError> {
         let service = &plan.service;
-        let shown = format!("{}/{name}", plan.service);
+        let shown = display_name(service, name);
         let _app_lock = self.apps.lock(self.container(service)).await;
         let parts = self.found_parts(service).await?;
         let (Some(app), Some(part)) = (self.app_status(service, &parts), plan.any_part(name)) else {
             return Err(not_prepared(&shown));
         };
+
+        // The guard could not kill both containers at once.
+        if parts.iter().any(FoundPart::is_ungrouped) {
+            return Err(EngineError::Unfit(format!(
+                "{service} has its container from an earlier version, beside which no other can run: use `thermidor \
+                 exec {service}`, until an update or a change in home.yaml replaces that container"
+            )));
+        }
 
         self.ready_volume(plan, name, &app, &parts).await?;
         let id = self.create_one_off(plan, name, &with_command(part, command), epoch, &parts).await?;
@@ -39,14 +47,11 @@ impl Engine {
             let found = self.inspect_named(&id).await?.ok_or_else(|| not_prepared(&shown))?;
             let binds = planned_mounts(&found)?;
             let files = file_sources(plan);
-            for bind in binds.iter().filter(|bind| bind.mountpoint != plan.mountpoint) {
-                require_mounted(service, bind.mountpoint.as_deref())?;
-            }
+            require_all_mounted(service, &binds)?;
 
             // No start of the app fills the unnamed volumes of such a part.
-            if let Some(own) = FoundPart::of(found.clone())
-                && plan.on_demand.contains_key(name)
-            {
+            if plan.on_demand.contains_key(name) {
+                let own = FoundPart::of(found.clone());
                 for bind in &binds {
                     if bind.seed && subpath(bind).starts_with(format!("unnamed/{name}")) {
                         self.seed_part(plan, &own, bind).await?;
@@ -91,7 +96,8 @@ impl Engine {
         let plan = &AppPlan { project: None, ..plan.clone() };
         let (new, image) = self.new_part(plan, name, part, &wiring, &ids).await?;
 
-        let own_name = format!("{name}-run-{:x}", thermidor_host::clock::boottime_ns());
+        let stem = if part.is_service { plan.service.as_str() } else { name };
+        let own_name = format!("{stem}-run-{:x}", thermidor_host::clock::boottime_ns());
         let adjust = |body: &mut Value| {
             body["Labels"][LABEL_PART] = json!(own_name);
             body["Labels"][LABEL_ONE_OFF] = json!(epoch.to_string());

@@ -1,13 +1,17 @@
-//! Everything the engine needs to create the containers and networks of an app.
+//! Everything the engine needs to create the containers and networks of an app. A service is planned as an app with one
+//! part, whose name is [`WHOLE_SERVICE`].
 
 use crate::docker::ContainerSpec;
 use crate::docker::compose_project::ComposeNames;
+use crate::recipe::VolumePlace;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use thermidor_model::ServiceName;
 use thermidor_model::folder_observation::FolderObservation;
 use thermidor_model::spec::{AppNetwork, MountSource, PartName, PartNetwork, PartSpec, Restart};
+use thermidor_model::update::WHOLE_SERVICE;
+use thermidor_network::SERVICE_PREFIX;
 
 /// The capabilities of `cap_add:` that a restore test keeps. They reach nothing outside of the container.
 const HARMLESS_CAPABILITIES: [&str; 16] = [
@@ -32,7 +36,10 @@ const HARMLESS_CAPABILITIES: [&str; 16] = [
 /// The prefix of a shared network. It is fixed, because another subnet would restart every app on it.
 const SHARED_PREFIX: u8 = 24;
 
-/// An app on this radiator.
+/// The key of a service's one network.
+pub(super) const SERVICE_NETWORK: &str = "";
+
+/// An app or a service on this radiator.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AppPlan {
     pub service: ServiceName,
@@ -44,10 +51,9 @@ pub struct AppPlan {
     /// The sources of the host names that Compose gives. They are in no hash either.
     pub compose_names: ComposeNames,
     pub networks: BTreeMap<String, AppNetwork>,
-    /// The root of its volume.
-    pub folder: PathBuf,
-    /// What must be mounted before a part starts, or `None` if no mount is needed.
-    pub mountpoint: Option<PathBuf>,
+    /// An app's one volume, which also has Thermidor's records and the `VOLUME`s of its images. A service has none
+    /// such: it mounts volumes as a whole, and the home gives it one for its image.
+    pub volume: Option<VolumePlace>,
     /// The folder with the certificates that its parts trust. It is in no hash, so containers from before an upgrade
     /// stay.
     pub trusted_roots: Option<PathBuf>,
@@ -61,12 +67,14 @@ pub struct AppPlan {
 
 #[derive(Clone, PartialEq)]
 pub struct PartPlan {
-    /// What a part has in common with a service. Its mounts are those of the app's volume.
+    /// The container. Its mounts are those of volumes and of the daemon's folders.
     pub container: ContainerSpec,
     /// The part as it is declared.
     pub spec: PartSpec,
     /// A hash of the settings files that it mounts.
     pub settings: String,
+    /// Whether it is the one part of a service. That is hardened, and `spec` has only its network.
+    pub is_service: bool,
 }
 
 /// Omits the declaration, whose environment may have passwords.
@@ -93,6 +101,46 @@ impl PartPlan {
 }
 
 impl AppPlan {
+    /// Plans a service, with its container on a network of its own or on the engine's default bridge.
+    pub fn of_service(container: ContainerSpec) -> Self {
+        let mut networks = BTreeMap::new();
+        if !container.reach.is_default_bridge() {
+            networks.insert(SERVICE_NETWORK.to_owned(), AppNetwork::default());
+        }
+        let joined = networks.keys().map(|key| (key.clone(), Default::default())).collect();
+        let spec = PartSpec { network: PartNetwork::Joined(joined), ..PartSpec::default() };
+
+        let service = container.service.clone();
+        let part = PartPlan { container, spec, settings: String::new(), is_service: true };
+        Self {
+            service,
+            parts: BTreeMap::from([(WHOLE_SERVICE.to_owned(), part)]),
+            on_demand: BTreeMap::new(),
+            project: None,
+            compose_names: ComposeNames::default(),
+            networks,
+            volume: None,
+            trusted_roots: None,
+            files: BTreeSet::new(),
+            host_folders: BTreeMap::new(),
+            sync_writes: false,
+        }
+    }
+
+    /// The one container of a service, or `None` for an app.
+    pub fn service_container(&self) -> Option<&ContainerSpec> {
+        self.parts.get(WHOLE_SERVICE).map(|part| &part.container)
+    }
+
+    pub fn is_service(&self) -> bool {
+        self.service_container().is_some()
+    }
+
+    /// The mountpoint of an app's volume, if that must be mounted before a part starts.
+    pub(super) fn mountpoint(&self) -> Option<&Path> {
+        self.volume.as_ref()?.mountpoint.as_deref()
+    }
+
     pub fn shared_folders(&self) -> BTreeSet<&ServiceName> {
         self.parts.values().flat_map(|part| part.spec.shared_folders()).collect()
     }
@@ -108,6 +156,10 @@ impl AppPlan {
 
     /// A hash of what a part's container is created from.
     pub(super) fn part_hash(&self, part: &PartPlan) -> String {
+        if part.is_service {
+            return part.container.hash();
+        }
+
         let mut spec = PartSpec {
             ports: Vec::new(),
             inner_ports: Vec::new(),
@@ -162,6 +214,9 @@ impl AppPlan {
         if self.shared_name(key).is_some() {
             return SHARED_PREFIX;
         }
+        if key == SERVICE_NETWORK {
+            return SERVICE_PREFIX;
+        }
 
         let members = self.parts.values().filter(|part| part.networks().any(|joined| joined == key)).count();
         // The subnet itself, its gateway and broadcast take three more addresses.
@@ -191,9 +246,14 @@ impl AppPlan {
         self.sync_writes = false;
         self.project = None;
         self.leave_out_subnets(|_| true);
+        self.networks.remove(SERVICE_NETWORK);
 
         for part in self.parts.values_mut() {
             let spec = &mut part.spec;
+            // A service has only loopback, since restored mail may still be queued that was sent long ago.
+            if part.is_service {
+                spec.network = PartNetwork::Off;
+            }
             spec.mounts.retain(|mount| {
                 matches!(mount.source, MountSource::Volume { .. } | MountSource::HostIfThere(_))
             });
@@ -237,4 +297,9 @@ pub(super) fn hash_of_parts<'a>(parts: impl Iterator<Item = (&'a PartName, Strin
 
 pub(super) fn short_hash(value: &impl serde::Serialize) -> String {
     blake3::hash(&serde_json::to_vec(value).unwrap_or_default()).to_hex()[..32].to_owned()
+}
+
+/// How messages name a part: `wiki/db`, or `mail` for the one part of a service.
+pub(super) fn display_name(service: &ServiceName, part: &str) -> String {
+    if part == WHOLE_SERVICE { service.to_string() } else { format!("{service}/{part}") }
 }

@@ -1,6 +1,6 @@
 //! Creates an app's networks and containers before they are needed, so that a failover only has to start them.
 
-use super::folders::{file_sources, image_volumes, place_holders, remove_holders};
+use super::folders::{file_sources, image_volumes, place_holders, plain, remove_holders};
 use super::held_parts::gets_holder;
 use super::needs::unknown_folder;
 use super::plan::{AppPlan, PartPlan, short_hash};
@@ -8,11 +8,10 @@ use super::request::NewPart;
 use super::trust::add_trusted_roots;
 use super::wiring::{PartWiring, wire};
 use crate::docker::container_spec::with_digest;
-use crate::docker::create::{older_one_runs, readiness};
 use crate::docker::inspect::quoted;
 use crate::docker::lifecycle::{not_prepared, planned_mounts};
 use crate::docker::network_holder::LABEL_HOLDER;
-use crate::docker::{ContainerStatus, Engine, EngineError};
+use crate::docker::{ContainerStatus, Engine, EngineError, ImageSource, PREVIOUS_IMAGE};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,29 +31,31 @@ pub(super) struct LocalImage {
 }
 
 impl Engine {
-    /// Prepares an app to start here: gets its images, and creates what has changed of its networks and containers. May
+    /// Prepares an app or a service to start here: gets its images, and creates what has changed of its networks and containers. May
     /// take as long as a build does. Problems are returned as a state, not as an error.
-    pub async fn prepare_app(&self, plan: &AppPlan) -> Readiness {
-        self.prepare_app_locked(plan, std::future::ready(())).await
+    pub async fn prepare(&self, plan: &AppPlan) -> Readiness {
+        self.prepare_locked(plan, std::future::ready(())).await
     }
 
-    /// Like [`Self::prepare_app`], but holds what `lock_volumes` returns while folders are created in the app's
+    /// Like [`Self::prepare`], but holds what `lock_volumes` returns while folders are created in the app's
     /// volumes. It is not held during a download.
-    pub async fn prepare_app_locked(&self, plan: &AppPlan, lock_volumes: impl Future) -> Readiness {
-        readiness(self.try_prepare_app(plan, lock_volumes).await)
+    pub async fn prepare_locked(&self, plan: &AppPlan, lock_volumes: impl Future) -> Readiness {
+        readiness(self.try_prepare(plan, lock_volumes).await)
     }
 
-    async fn try_prepare_app(
+    pub(in crate::docker) async fn try_prepare(
         &self,
         plan: &AppPlan,
         lock_volumes: impl Future,
     ) -> Result<Readiness, EngineError> {
         let service = &plan.service;
-        if let Some(found) = self.find_app(service).await?
-            && self.is_app_current(&found, plan).await
+        if let Some(found) = self.find(service).await?
+            && self.is_current(&found, plan).await
         {
             // Earlier versions have left folders in the mountpoint.
-            crate::docker::subpath::clear_unmounted(&plan.folder);
+            if let Some(volume) = &plan.volume {
+                crate::docker::subpath::clear_unmounted(&volume.folder);
+            }
             return Ok(Readiness::Ready);
         }
 
@@ -70,14 +71,9 @@ impl Engine {
         let _volumes = lock_volumes.await;
         let _app_lock = self.apps.lock(self.container(service)).await;
         let found = self.find(service).await?;
-        if let Some(found) = &found {
-            if found.running {
-                let is_current = self.is_app_current(found, plan).await;
-                return Ok(if is_current { Readiness::Ready } else { older_one_runs() });
-            }
-            if found.parts.is_empty() {
-                self.remove_earlier_service(found).await?;
-            }
+        if let Some(found) = found.as_ref().filter(|found| found.running) {
+            let is_current = self.is_current(found, plan).await;
+            return Ok(if is_current { Readiness::Ready } else { older_one_runs() });
         }
 
         self.mark_test_restore().await?;
@@ -89,19 +85,6 @@ impl Engine {
             Err(e) if e.is_status(409) || e.is_name_in_use() => Ok(Readiness::Preparing(e.to_string())),
             Err(e) => Err(e),
             Ok(()) => Ok(Readiness::Ready),
-        }
-    }
-
-    /// Removes the container of a plain service that had the app's name. Fails if that container has data in a volume
-    /// of the engine.
-    async fn remove_earlier_service(&self, found: &ContainerStatus) -> Result<(), EngineError> {
-        match found.unkept.first() {
-            None => self.remove_keeping_data(&found.service).await,
-            Some(own) => Err(EngineError::Unfit(format!(
-                "the container of the earlier service {} has data in {}, which is the volume {} of the engine: copy \
-                 what you need, then run `docker rm {:.12}`",
-                found.service, own.path, own.name, found.id
-            ))),
         }
     }
 
@@ -117,7 +100,13 @@ impl Engine {
         for (name, status) in before {
             match plan.parts.get(&name) {
                 Some(part) if self.is_part_current(&status, plan, part).await => continue,
-                Some(part) if status.plan_hash == plan.part_hash(part) => replaced.push(status),
+                // While a new image is on trial, the service may need either one again.
+                Some(part) if status.plan_hash == plan.part_hash(part) => {
+                    let versions = [Some(status.image_version.as_str()), part.container.image.version()];
+                    if !versions.contains(&Some(PREVIOUS_IMAGE)) {
+                        replaced.push(status);
+                    }
+                }
                 _ => {}
             }
             stale.insert(name);
@@ -263,6 +252,21 @@ impl Engine {
     }
 }
 
+fn readiness(result: Result<Readiness, EngineError>) -> Readiness {
+    match result {
+        Ok(ready) => ready,
+        // An engine that is still starting, or busy, says nothing about the service.
+        Err(e) if e.is_temporary() => Readiness::Preparing(e.to_string()),
+        Err(e) => Readiness::Failed(e.failure()),
+    }
+}
+
+fn older_one_runs() -> Readiness {
+    Readiness::Preparing(
+        "a container with older settings still runs: the new one is created once it has stopped".into(),
+    )
+}
+
 /// Returns a part that has no container yet, while the parts whose name spaces or volumes it shares have one.
 fn next_to_create<'a>(
     plan: &'a AppPlan,
@@ -294,6 +298,13 @@ impl Engine {
         let facts = self.image_facts(&found.id).await?;
         let volumes = facts.config["Volumes"].as_object().into_iter().flatten();
         Ok(Some(volumes.map(|(path, _)| path.clone()).collect()))
+    }
+
+    /// The folders that an image on this machine declares as volumes, as absolute paths without `.` and `..`.
+    pub async fn folders_of_image(&self, image: &ImageSource) -> Result<BTreeSet<String>, EngineError> {
+        let facts = self.image_facts(&self.local_name(image).await?).await?;
+        let volumes = facts.config["Volumes"].as_object().into_iter().flatten();
+        Ok(volumes.map(|(path, _)| format!("/{}", plain(path).display())).collect())
     }
 
     /// Maps the paths of unnamed volumes to their places in the app's volume, for each part that has a container here.

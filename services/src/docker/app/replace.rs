@@ -26,7 +26,7 @@ impl Engine {
         }
 
         let spares_one = found.parts.iter().any(|(name, part)| part.running && !names.contains(name));
-        if spares_one && self.is_app_current(&replaced, plan).await { Ok(names) } else { Ok(BTreeSet::new()) }
+        if spares_one && self.is_current(&replaced, plan).await { Ok(names) } else { Ok(BTreeSet::new()) }
     }
 
     /// Replaces the container of a stopped part if it is one of [`Self::parts_to_replace`], and returns the app's
@@ -58,7 +58,8 @@ impl Engine {
 
 /// Whether a part has changed, but in nothing that concerns another part.
 pub(super) fn is_replaceable(plan: &AppPlan, found: &FoundPart, status: &ContainerStatus) -> bool {
-    let Some(part) = plan.parts.get(&found.name) else { return false };
+    // A service is prepared again after each change, because its image may need a volume.
+    let Some(part) = plan.parts.get(&found.name).filter(|part| !part.is_service) else { return false };
     let is_shared = plan.parts.values().any(|other| other.owners().any(|owner| owner == found.name));
     let has_changed = !status.plan_hash.is_empty() && status.plan_hash != plan.part_hash(part);
     has_changed && !is_shared && found.label.surroundings == plan.surroundings_hash(part)

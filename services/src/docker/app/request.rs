@@ -1,4 +1,4 @@
-//! Builds the request that creates a part's container, with what Compose would give it.
+//! Builds the request that creates a part's container, with what Compose would give it. That of a service is hardened.
 
 use super::held_parts::gets_holder;
 use super::label::{LABEL_CREATION, PartLabel, device_number};
@@ -7,8 +7,8 @@ use super::wiring::{PartEndpoint, PartWiring};
 use crate::docker::create::{OOM_SCORE_USUAL, body};
 use crate::docker::test_restore::{CPU_SHARES, OOM_SCORE};
 use crate::docker::{
-    BindMount, ContainerSpec, Engine, EngineError, LABEL_IMAGE_VERSION, LABEL_INHERITS, LABEL_NETWORK,
-    LABEL_PART, LABEL_PLAN, compose_project,
+    BindMount, ContainerSpec, Engine, EngineError, LABEL_IMAGE_VERSION, LABEL_NETWORK, LABEL_PART,
+    LABEL_PLAN, compose_project,
 };
 use bollard::models::{
     ContainerCreateBody, DeviceMapping, DeviceRequest, HostConfig, Mount, MountBindOptions, MountType,
@@ -58,6 +58,8 @@ impl NewPart<'_> {
             (PartNetwork::Host, _) => Some("host".into()),
             (PartNetwork::OfPart(owner), _) => self.namespace_mode(&Some(format!("service:{owner}"))),
             (_, Some(endpoint)) => Some(endpoint.network.clone()),
+            // The engine chooses its default bridge.
+            (PartNetwork::Joined(_), None) if self.part.is_service => None,
             (_, None) => Some("none".into()),
         }
     }
@@ -107,7 +109,8 @@ impl Engine {
         let container = ContainerSpec { mounts: new.binds.clone(), ..new.part.container.clone() };
         let mut body = body(&container, self.part_labels(new)?, &self.config)?;
 
-        let mut host = with_options(body.host_config.take().unwrap_or_default(), options)?;
+        let hardened = body.host_config.take().unwrap_or_default();
+        let mut host = if new.part.is_service { hardened } else { with_options(hardened, options)? };
         for mount in &spec.mounts {
             host.mounts.get_or_insert_default().extend(self.other_mount(&new.plan.service, mount)?);
         }
@@ -164,13 +167,14 @@ impl Engine {
         let creation = serde_json::to_string(&new.label())
             .map_err(|e| EngineError::Garbled { what: "describe a part".into(), why: e.to_string() })?;
         let own = [
-            (LABEL_PART, new.name.to_owned()),
             (LABEL_PLAN, new.plan.part_hash(new.part)),
             (LABEL_CREATION, creation),
-            (LABEL_INHERITS, false.to_string()),
             (LABEL_IMAGE_VERSION, new.part.container.image.version().unwrap_or_default().to_owned()),
         ];
         labels.extend(own.map(|(name, value)| (name.to_owned(), value)));
+        if !new.part.is_service {
+            labels.insert(LABEL_PART.to_owned(), new.name.to_owned());
+        }
 
         let networks: Vec<&str> =
             new.wiring.endpoints.iter().map(|endpoint| endpoint.network_id.as_str()).collect();

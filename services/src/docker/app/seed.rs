@@ -1,21 +1,19 @@
-//! Fills an empty folder of an app's volume from a part's image, owners included, as Docker does with volumes. The
-//! files are unpacked among Thermidor's records as they arrive, and then take the folder's place with one rename.
+//! Fills an empty folder of a volume from a part's image, owners included, as Docker does with named volumes. Without
+//! this, a program that runs as another user could not write there. The files are unpacked as they arrive.
 
-use super::folders::{VolumeEntry, plain, subpath};
+use super::folders::plain;
 use super::label::FoundPart;
-use super::plan::{AppPlan, short_hash};
-use crate::docker::populate_volume::cant_fill;
+use super::plan::{AppPlan, display_name, short_hash};
+use crate::docker::filling::{Filling, cant_fill};
 use crate::docker::subpath::create_below;
 use crate::docker::{BindMount, Engine, EngineError};
 use bollard::query_parameters::DownloadFromContainerOptionsBuilder;
 use bytes::{Buf, Bytes};
 use futures::StreamExt;
-use rustix::fs::{CWD, FileType, renameat, syncfs};
 use std::collections::HashMap;
 use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use thermidor_host::durable_file::remove_dir_if_there;
 use thermidor_host::threads::blocking;
 use thermidor_model::spec::APP_RECORDS;
 use tokio::sync::mpsc;
@@ -23,20 +21,18 @@ use tokio::sync::mpsc;
 /// The folder among the records that has a mark for each folder that was looked up in an image. So a folder that
 /// stays empty delays only the first start.
 const MARKS: &str = "from-images";
-/// The folder among the records into which an archive is unpacked.
-const UNPACKED: &str = "from-image.new";
 
 /// How many chunks of an archive may wait to be unpacked.
 pub(in crate::docker) const CHUNKS_MAX: usize = 16;
 /// How many links in an image are followed to a folder.
 const LINKS_MAX: usize = 8;
 
-/// The filling of one folder.
+/// The filling of one folder from an image.
 #[derive(Clone)]
 pub(super) struct Seeding {
     bind: BindMount,
-    mark: PathBuf,
-    unpacked: PathBuf,
+    /// The name of its mark. The volumes of a service have only that service's files, so they get none.
+    mark: Option<String>,
 }
 
 /// What an image has at a path.
@@ -49,59 +45,49 @@ pub(super) enum InImage {
 }
 
 impl Seeding {
-    pub(super) fn new(bind: &BindMount, image: &str) -> Self {
-        let records = bind.host.join(APP_RECORDS);
-        let mark = records.join(MARKS).join(short_hash(&(image, &bind.path, &bind.subpath)));
-        Self { bind: bind.clone(), mark, unpacked: records.join(UNPACKED) }
+    pub(super) fn new(bind: &BindMount, image: &str, has_records: bool) -> Self {
+        let mark = has_records.then(|| short_hash(&(image, &bind.path, &bind.subpath)));
+        Self { bind: bind.clone(), mark }
+    }
+
+    fn mark_path(&self) -> Option<PathBuf> {
+        Some(self.bind.host.join(APP_RECORDS).join(MARKS).join(self.mark.as_ref()?))
     }
 
     pub(super) fn is_due(&self) -> io::Result<bool> {
-        if self.mark.try_exists()? {
-            return Ok(false);
-        }
-        match VolumeEntry::at(&self.bind.host, subpath(&self.bind))?.kind()? {
-            Some(FileType::Directory) => Ok(fs::read_dir(self.bind.source())?.next().is_none()),
-            kind => Ok(kind.is_none()),
-        }
+        let is_marked = self.mark_path().map_or(Ok(false), |mark| mark.try_exists())?;
+        Ok(!is_marked && Filling::is_due(&self.bind)?)
     }
 
     /// Unpacks an archive that has one entry at its top.
-    pub(super) fn unpack(&self, archive: impl Read) -> io::Result<InImage> {
-        create_below(&self.bind.host, &Path::new(APP_RECORDS).join(MARKS))?;
-        self.discard()?;
-
+    pub(super) fn unpack(&self, archive: impl Read) -> io::Result<(Filling, InImage)> {
+        let filling = Filling::begin(&self.bind)?;
         let mut archive = tar::Archive::new(archive);
         archive.set_preserve_permissions(true);
         archive.set_preserve_ownerships(true);
-        archive.unpack(&self.unpacked)?;
+        archive.unpack(filling.staging())?;
 
-        let Some(top) = fs::read_dir(&self.unpacked)?.next().transpose()? else {
-            return Ok(InImage::NoFolder);
-        };
-        Ok(match top.file_type()? {
-            kind if kind.is_dir() => InImage::Folder(top.path()),
-            kind if kind.is_symlink() => InImage::Link(fs::read_link(top.path())?),
+        let found = match fs::read_dir(filling.staging())?.next().transpose()? {
+            Some(top) if top.file_type()?.is_dir() => InImage::Folder(top.path()),
+            Some(top) if top.file_type()?.is_symlink() => InImage::Link(fs::read_link(top.path())?),
             _ => InImage::NoFolder,
-        })
+        };
+        Ok((filling, found))
     }
 
-    pub(super) fn finish(&self, found: &InImage) -> io::Result<()> {
-        if let InImage::Folder(top) = found {
-            let entry = VolumeEntry::at(&self.bind.host, subpath(&self.bind))?;
-            syncfs(&entry.folder)?;
-            // This fails if the folder is no longer empty.
-            renameat(CWD, top.as_path(), &entry.folder, entry.name)?;
+    pub(super) fn finish(&self, (filling, found): (Filling, InImage)) -> io::Result<()> {
+        match found {
+            InImage::Folder(top) => filling.finish(Some(&top))?,
+            InImage::Link(_) | InImage::NoFolder => filling.finish(None)?,
         }
-        self.discard()?;
-        fs::write(&self.mark, "")
-    }
 
-    fn discard(&self) -> io::Result<()> {
-        remove_dir_if_there(&self.unpacked).map(drop)
+        let Some(mark) = self.mark_path() else { return Ok(()) };
+        create_below(&self.bind.host, &Path::new(APP_RECORDS).join(MARKS))?;
+        fs::write(mark, "")
     }
 
     fn failed(&self, source: io::Error) -> EngineError {
-        cant_fill(&self.bind.source(), source)
+        cant_fill(&self.bind, source)
     }
 }
 
@@ -130,7 +116,7 @@ impl Read for ArchiveChunks {
 }
 
 impl Engine {
-    /// Fills a folder that a part mounts, if that is due. No part may run: it would keep the folder that is replaced.
+    /// Fills a folder that a part mounts, if that is due. No part that mounts it may run.
     pub(super) async fn seed_part(
         &self,
         plan: &AppPlan,
@@ -138,14 +124,14 @@ impl Engine {
         bind: &BindMount,
     ) -> Result<(), EngineError> {
         let image = plan.parts.get(&part.name).map(|planned| planned.container.image.name());
-        let seeding = Seeding::new(bind, &image.unwrap_or_default());
+        let seeding = Seeding::new(bind, &image.unwrap_or_default(), plan.volume.is_some());
         let checked = seeding.clone();
         if !blocking(move || checked.is_due()).await.map_err(|e| seeding.failed(e))? {
             return Ok(());
         }
 
         let name = format!("{}_seed", self.container(&plan.service));
-        let what = format!("read {} of the image of {}/{}", bind.path, plan.service, part.name);
+        let what = format!("read {} of the image of {}", bind.path, display_name(&plan.service, &part.name));
         let labels = if self.is_trial { self.trial_labels() } else { HashMap::new() };
         self.create_unstarted(&name, labels, &part.inspected.image, &what).await?;
         let found = self.unpack_folder(&name, &what, &seeding).await;
@@ -153,7 +139,7 @@ impl Engine {
         let found = found?;
 
         let finished = seeding.clone();
-        blocking(move || finished.finish(&found)).await.map_err(|e| seeding.failed(e))
+        blocking(move || finished.finish(found)).await.map_err(|e| seeding.failed(e))
     }
 
     async fn unpack_folder(
@@ -161,7 +147,7 @@ impl Engine {
         container: &str,
         what: &str,
         seeding: &Seeding,
-    ) -> Result<InImage, EngineError> {
+    ) -> Result<(Filling, InImage), EngineError> {
         let mut path = Path::new("/").join(plain(&seeding.bind.path));
         for _ in 0..LINKS_MAX {
             let (sender, receiver) = mpsc::channel(CHUNKS_MAX);
@@ -176,26 +162,25 @@ impl Engine {
                 downloaded => downloaded?,
             }
 
-            match unpacked.map_err(|e| seeding.failed(e))? {
+            let (filling, found) = unpacked.map_err(|e| seeding.failed(e))?;
+            match &found {
                 InImage::Link(target) => {
                     path.pop();
                     path = Path::new("/").join(plain(&path.join(target).to_string_lossy()));
                 }
                 InImage::Folder(copy) => {
                     let owners = self.missing_owners(container, &path, what).await?;
-                    let given = blocking(move || -> io::Result<InImage> {
-                        owners.apply_to(&copy)?;
-                        Ok(InImage::Folder(copy))
-                    });
-                    return given.await.map_err(|e| seeding.failed(e));
+                    let copy = copy.clone();
+                    blocking(move || owners.apply_to(&copy)).await.map_err(|e| seeding.failed(e))?;
+                    return Ok((filling, found));
                 }
-                InImage::NoFolder => return Ok(InImage::NoFolder),
+                InImage::NoFolder => return Ok((filling, found)),
             }
         }
         Err(seeding.failed(io::Error::other("its path has too many links")))
     }
 
-    async fn download(
+    pub(in crate::docker) async fn download(
         &self,
         container: &str,
         what: &str,

@@ -1,16 +1,19 @@
-//! Starts the parts of an app. The caller decides their order; several may start at the same time.
+//! Starts the parts of an app, or the one of a service. The caller decides their order; several may start at the same time.
 
-use super::epochs::AppEpochs;
 use super::folders::{file_sources, is_empty_folder, make_mountable, subpath};
+use super::former_contents::take_over_former_contents;
 use super::label::FoundPart;
-use super::plan::AppPlan;
-use crate::docker::lifecycle::{not_prepared, planned_mounts, require_mounted};
+use super::plan::{AppPlan, display_name};
+use crate::docker::layer::Carry;
+use crate::docker::lifecycle::{not_prepared, planned_mounts, require_all_mounted, require_mounted};
 use crate::docker::{BindMount, ContainerStatus, Engine, EngineError};
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 use thermidor_fence::reset_app_group;
 use thermidor_host::threads::blocking;
 use thermidor_model::ServiceName;
+use thermidor_model::update::WHOLE_SERVICE;
 use thermidor_volume::file_system::set_sync_writes;
 
 /// How long a start waits for the commands of `post_start:`.
@@ -38,7 +41,7 @@ impl Engine {
         epoch: u64,
         has_lease: impl FnOnce() -> bool,
     ) -> Result<ContainerStatus, EngineError> {
-        let shown = format!("{}/{part}", plan.service);
+        let shown = display_name(&plan.service, part);
         if let Some((found, parts)) = self.ready_to_start(plan, part, epoch).await? {
             // Let the other parts that are due go first: the engine would not describe this one during its start.
             drop(self.apps.lock(self.container(&plan.service)).await);
@@ -63,7 +66,7 @@ impl Engine {
                 self.run_hooks("post_start", hooks, &found.inspected, &shown, POST_START_TIMEOUT).await?;
             }
         }
-        self.find_app(&plan.service).await?.ok_or_else(|| not_prepared(&shown))
+        self.find(&plan.service).await?.ok_or_else(|| not_prepared(&shown))
     }
 
     /// Brings the container of a part up to date as a start would, without starting it.
@@ -106,7 +109,7 @@ impl Engine {
         let parts = self.with_part_replaced(plan, name).await?;
         let part = parts.iter().find(|part| part.name == name);
         let (Some(app), Some(part)) = (self.app_status(service, &parts), part) else {
-            return Err(not_prepared(&format!("{service}/{name}")));
+            return Err(not_prepared(&display_name(service, name)));
         };
 
         if let Some(other) = app.parts.values().find(|other| other.running && other.epoch != epoch) {
@@ -124,14 +127,15 @@ impl Engine {
         let binds = planned_mounts(&part.inspected)?;
         let files = file_sources(plan);
         let epochs = self.epochs.clone();
-        for bind in binds.iter().filter(|bind| bind.mountpoint != plan.mountpoint) {
-            require_mounted(service, bind.mountpoint.as_deref())?;
-        }
+        require_all_mounted(
+            service,
+            binds.iter().filter(|bind| bind.mountpoint.as_deref() != plan.mountpoint()),
+        )?;
 
         let _folders = self.lock_shared_folders(plan).await;
         let empty = blocking(move || -> Result<Vec<BindMount>, EngineError> {
             make_mountable(&binds, &files)?;
-            AppEpochs::begin(&epochs, &app, epoch)?;
+            epochs.begin(&app, epoch)?;
             Ok(binds.into_iter().filter(|bind| !bind.read_only && is_empty_folder(bind)).collect())
         })
         .await?;
@@ -148,7 +152,7 @@ impl Engine {
         parts: &[FoundPart],
     ) -> Result<(), EngineError> {
         let service = &plan.service;
-        require_mounted(service, plan.mountpoint.as_deref())?;
+        require_mounted(service, plan.mountpoint())?;
         if !app.running {
             if app.parts.values().any(|part| self.has_outdated_layer(part)) {
                 return Err(not_prepared(service));
@@ -157,10 +161,19 @@ impl Engine {
                 tracing::warn!(%service, "can't reset its control group: {e}");
             }
 
+            if let Some(container) = app.parts.get(WHOLE_SERVICE) {
+                self.hand_own_volumes_on(service, &container.id).await?;
+            }
             let containers: Vec<_> = parts.iter().map(|part| &part.inspected).collect();
             let carries = self.begin_carrying(service, &containers).await?;
+            // A former volume takes the place of the image's files, and the files of a layer are added to them.
+            let (of_volumes, of_layers): (Vec<_>, Vec<_>) =
+                carries.into_iter().partition(Carry::is_of_volumes);
+            for carry in of_volumes {
+                carry.finish().await?;
+            }
             self.seed_app(plan, parts).await?;
-            for carry in carries {
+            for carry in of_layers {
                 carry.finish().await?;
             }
         } else if plan.any_part(name).is_some_and(|planned| planned.container.cpus_max.is_some()) {
@@ -171,7 +184,7 @@ impl Engine {
         }
 
         self.check_folders_of(plan, name).await?;
-        if let Some(mountpoint) = plan.mountpoint.clone()
+        if let Some(mountpoint) = plan.mountpoint().map(Path::to_owned)
             && !self.is_trial
         {
             let wanted = plan.sync_writes;
@@ -202,7 +215,16 @@ impl Engine {
             (subpath(bind).to_owned(), ranks[part.name.as_str()], part.name.clone())
         });
 
+        // The caller has checked the volume of an app.
+        let binds = due.iter().map(|(_, bind)| bind);
+        require_all_mounted(
+            &plan.service,
+            binds.filter(|bind| bind.mountpoint.as_deref() != plan.mountpoint()),
+        )?;
         for (part, bind) in &due {
+            if plan.is_service() {
+                take_over_former_contents(&plan.service, bind, planned_mounts(&part.inspected)?).await?;
+            }
             self.seed_part(plan, part, bind).await?;
         }
         Ok(())

@@ -1,15 +1,16 @@
-//! Finds the parts of an app, and describes them as one container.
+//! Finds the parts of an app or a service, describes them as one container, and compares them with their plan.
 
-use super::epochs::AppEpochs;
 use super::label::{FoundPart, device_number};
 use super::plan::{AppPlan, PartPlan, hash_of_parts};
 use crate::docker::inspect::Listed;
-use crate::docker::{ContainerStatus, Engine, EngineError, LABEL_PART};
+use crate::docker::lifecycle::planned_mounts;
+use crate::docker::{ContainerSpec, ContainerStatus, Engine, EngineError};
 use futures::future::try_join_all;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use thermidor_model::ServiceName;
 use thermidor_model::spec::PartName;
+use thermidor_model::update::WHOLE_SERVICE;
 
 impl Engine {
     /// The id of an app as a whole, which the name of its control group contains.
@@ -19,7 +20,7 @@ impl Engine {
 
     /// Whether every part is as planned, in the version of its image that the home runs, and this radiator has what the
     /// parts need. An app that runs is not stopped for a device that has gone.
-    pub async fn is_app_current(&self, found: &ContainerStatus, plan: &AppPlan) -> bool {
+    pub async fn is_current(&self, found: &ContainerStatus, plan: &AppPlan) -> bool {
         if !found.parts.keys().eq(plan.parts.keys()) {
             return false;
         }
@@ -40,12 +41,18 @@ impl Engine {
         plan: &AppPlan,
         part: &PartPlan,
     ) -> bool {
-        if found.plan_hash != plan.part_hash(part) {
-            return false;
-        }
-        // What is left is the version of its image, as for a service.
-        let as_service = ContainerStatus { plan_hash: part.container.hash(), ..found.clone() };
-        self.is_current(&as_service, &part.container).await
+        found.plan_hash == plan.part_hash(part) && self.has_planned_image(found, &part.container.image).await
+    }
+
+    /// Whether the service has a container that can start, with all volumes of the plan and no mount besides the
+    /// planned ones. Such a container can serve while the planned image is missing. It may lack a further folder of the
+    /// daemon, for which an older image has no use.
+    pub async fn has_container_with_mounts_of(&self, plan: &ContainerSpec) -> Result<bool, EngineError> {
+        let Some(found) = self.inspect(&plan.service).await? else { return Ok(false) };
+        let can_start = !self.unstartable.lock().contains(&found.id);
+        let mounts = planned_mounts(&found)?;
+        let has_volumes = plan.mounts.iter().all(|bind| bind.mountpoint.is_none() || mounts.contains(bind));
+        Ok(can_start && has_volumes && mounts.iter().all(|bind| plan.mounts.contains(bind)))
     }
 
     /// The TCP ports that a part's image exposes.
@@ -59,7 +66,7 @@ impl Engine {
     }
 
     /// Whether the images of all parts are on this machine.
-    pub async fn has_app_images(&self, plan: &AppPlan) -> Result<bool, EngineError> {
+    pub async fn has_images(&self, plan: &AppPlan) -> Result<bool, EngineError> {
         for part in plan.parts.values() {
             if !self.has_image(&part.container.image).await? {
                 return Ok(false);
@@ -68,36 +75,34 @@ impl Engine {
         Ok(true)
     }
 
-    pub(in crate::docker) async fn find_app(
-        &self,
-        service: &ServiceName,
-    ) -> Result<Option<ContainerStatus>, EngineError> {
+    /// The containers of a service or an app on this radiator, if there are any.
+    pub async fn find(&self, service: &ServiceName) -> Result<Option<ContainerStatus>, EngineError> {
         Ok(self.app_status(service, &self.found_parts(service).await?))
     }
 
-    pub(in crate::docker) async fn listed_app(
-        &self,
-        service: &ServiceName,
-        listed: Vec<Listed>,
-    ) -> Result<Option<ContainerStatus>, EngineError> {
-        Ok(self.app_status(service, &self.inspect_parts(listed).await?))
+    /// All containers of this home, by service.
+    pub async fn list(&self) -> Result<Vec<ContainerStatus>, EngineError> {
+        let mut all = Vec::new();
+        for (service, listed) in self.by_service().await? {
+            all.extend(self.app_status(&service, &self.inspect_parts(listed).await?));
+        }
+        Ok(all)
     }
 
     pub(super) async fn found_parts(&self, service: &ServiceName) -> Result<Vec<FoundPart>, EngineError> {
         self.inspect_parts(self.with_labels(self.labels_of(service)).await?).await
     }
 
-    async fn inspect_parts(&self, mut listed: Vec<Listed>) -> Result<Vec<FoundPart>, EngineError> {
-        listed.retain(|container| container.label(LABEL_PART).is_some());
+    async fn inspect_parts(&self, listed: Vec<Listed>) -> Result<Vec<FoundPart>, EngineError> {
         let inspections: Vec<_> = listed.into_iter().map(|container| self.inspect_part(container)).collect();
         Ok(try_join_all(inspections).await?.into_iter().flatten().collect())
     }
 
     /// Inspects a listed part. A standby's parts have usually never run, so they cost no further request.
     async fn inspect_part(&self, listed: Listed) -> Result<Option<FoundPart>, EngineError> {
-        match listed.if_never_started().and_then(FoundPart::of).filter(FoundPart::has_all_networks) {
-            Some(part) => Ok(Some(part)),
-            None => Ok(self.inspect_named(&listed.id).await?.and_then(FoundPart::of)),
+        match listed.if_never_started().map(FoundPart::of) {
+            Some(part) if part.has_all_networks() && !part.is_ungrouped() => Ok(Some(part)),
+            _ => Ok(self.inspect_named(&listed.id).await?.map(FoundPart::of)),
         }
     }
 
@@ -107,7 +112,7 @@ impl Engine {
             return None;
         }
 
-        let epochs = AppEpochs::read(&self.epochs, service);
+        let epochs = self.epochs.read(service);
         let mut parts = BTreeMap::new();
         let mut one_offs = Vec::new();
         // No part that has stopped makes a running app start again.
@@ -115,15 +120,17 @@ impl Engine {
         for part in found {
             let mut status = self.container_status(service.clone(), &part.inspected);
             if let Some(epoch) = part.one_off_epoch() {
-                one_offs.push(ContainerStatus { epoch, address: None, ..status });
+                one_offs.push(ContainerStatus { epoch, ..status });
                 continue;
             }
 
             status.epoch = epochs.of(&status);
             status.addresses = if status.running { addresses(part, found) } else { Vec::new() };
             status.address = status.addresses.first().copied();
-            // A part's only engine volumes are those of other machines.
-            status.unkept.clear();
+            // In an app the only volumes of the engine are those of other machines.
+            if part.name != WHOLE_SERVICE {
+                status.unkept.clear();
+            }
             status.folders.clone_from(&part.label.folders);
 
             let is_outdated = !app_runs && self.has_outdated_layer(&status);
@@ -133,7 +140,11 @@ impl Engine {
             parts.insert(part.name.clone(), status);
         }
 
-        Some(combined_status(service.clone(), self.app_id(service), parts, &one_offs))
+        let id = match found.iter().find(|part| part.is_ungrouped()) {
+            Some(alone) => alone.inspected.id.clone(),
+            None => self.app_id(service),
+        };
+        Some(combined_status(service.clone(), id, parts, &one_offs))
     }
 }
 
@@ -142,7 +153,9 @@ fn is_intact(part: &FoundPart, all: &[FoundPart]) -> bool {
     let has_owners = part.label.owners.iter().all(|id| all.iter().any(|other| other.inspected.id == *id));
     let has_paths = || part.label.paths.iter().all(|(path, number)| device_number(path) == *number);
     let app_runs = all.iter().any(|other| other.inspected.state.running);
-    has_owners && (app_runs || (part.has_all_networks() && has_paths()))
+    // Version 0.2.0 created a service's next container before it removed the present one.
+    let is_alone = all.iter().filter(|other| other.name == part.name).count() == 1;
+    has_owners && is_alone && (app_runs || (part.has_all_networks() && has_paths()))
 }
 
 /// The addresses at which a part can be reached, IPv4 first.
@@ -159,8 +172,14 @@ fn addresses<'a>(mut part: &'a FoundPart, all: &'a [FoundPart]) -> Vec<IpAddr> {
     }
 
     let joined = part.inspected.network_settings.networks.as_ref();
-    let networks = part.label.networks.iter().filter_map(|name| joined?.get(name));
-    let texts = networks.flat_map(|network| [&network.ip_address, &network.ipv6_address]).flatten();
+    let networks: Vec<_> = if part.label.networks.is_empty() {
+        // The container is on the engine's default bridge, or its label does not name its network.
+        joined.into_iter().flat_map(|joined| joined.values()).collect()
+    } else {
+        part.label.networks.iter().filter_map(|name| joined?.get(name)).collect()
+    };
+    let texts =
+        networks.into_iter().flat_map(|network| [&network.ip_address, &network.ipv6_address]).flatten();
     let mut addresses: Vec<IpAddr> = texts.filter_map(|text| text.parse().ok()).collect();
     addresses.sort_by_key(IpAddr::is_ipv6);
     addresses

@@ -1,7 +1,7 @@
-//! Stops, kills and removes the parts of an app, each before those that it depends on.
+//! Stops, kills and removes the parts of an app or a service, each before those that it depends on.
 
-use super::epochs::AppEpochs;
 use super::label::FoundPart;
+use super::plan::display_name;
 use crate::docker::epoch_file::file_error;
 use crate::docker::inspect::Inspected;
 use crate::docker::{Engine, EngineError};
@@ -15,6 +15,7 @@ use thermidor_host::durable_file::{remove_if_there, write_atomic};
 use thermidor_host::threads::blocking;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{AppSpec, PartName};
+use thermidor_model::update::WHOLE_SERVICE;
 
 /// Docker's default grace period, for a container that sets none.
 const DEFAULT_GRACE_S: u64 = 10;
@@ -24,42 +25,38 @@ const DEFAULT_GRACE_S: u64 = 10;
 const TESTS_MARK: &str = "_apps";
 
 impl Engine {
-    /// Stops every part with its own signal and grace period, after the `pre_stop:` that the declaration gives it.
-    /// Parts that don't depend on each other stop at the same time. Succeeds if nothing runs.
-    pub async fn stop_app(&self, service: &ServiceName, app: Option<&AppSpec>) -> Result<(), EngineError> {
-        if self.stop_parts(service, app, Duration::MAX).await? {
-            return Ok(());
-        }
-        // A service may have had this name.
-        let Some(single) = self.inspect(service).await? else { return Ok(()) };
-        self.stop_named(&single.id, service.as_str(), Some(&single), own_grace(&single)).await
+    /// Stops every part with its own signal, and kills what is left: of a service after `grace`, and of an app's part
+    /// after the shorter of that and its own grace period. Parts that don't depend on each other stop at the same time.
+    /// Succeeds if nothing runs. Fails once the engine does not respond to a query within its
+    /// [time limit](crate::docker::Limits), however long the grace period is.
+    pub async fn stop(&self, service: &ServiceName, grace: Duration) -> Result<(), EngineError> {
+        self.stop_with_hooks(service, None, grace).await
     }
 
-    /// Like [`Self::stop_app`], but for one part.
+    /// Like [`Self::stop`], but first runs the `pre_stop:` that the declaration gives each part.
+    pub async fn stop_with_hooks(
+        &self,
+        service: &ServiceName,
+        app: Option<&AppSpec>,
+        grace: Duration,
+    ) -> Result<(), EngineError> {
+        let parts = self.found_parts(service).await?;
+        let stops: Vec<_> =
+            parts.iter().map(|part| (part, self.stop_found(service, part, app, grace).boxed())).collect();
+        dependents_first(stops).await
+    }
+
+    /// Like [`Self::stop_with_hooks`], but for one part.
     pub async fn stop_part(
         &self,
         service: &ServiceName,
         part: &str,
         app: Option<&AppSpec>,
     ) -> Result<(), EngineError> {
-        match self.container_of_part(service, part).await?.and_then(FoundPart::of) {
+        match self.container_of_part(service, part).await?.map(FoundPart::of) {
             Some(found) => self.stop_found(service, &found, app, Duration::MAX).await,
             None => Ok(()),
         }
-    }
-
-    /// Stops all parts of an app, and returns whether there are any.
-    pub(in crate::docker) async fn stop_parts(
-        &self,
-        service: &ServiceName,
-        app: Option<&AppSpec>,
-        grace_max: Duration,
-    ) -> Result<bool, EngineError> {
-        let parts = self.found_parts(service).await?;
-        let stops: Vec<_> =
-            parts.iter().map(|part| (part, self.stop_found(service, part, app, grace_max).boxed())).collect();
-        dependents_first(stops).await?;
-        Ok(!parts.is_empty())
     }
 
     async fn stop_found(
@@ -67,7 +64,7 @@ impl Engine {
         service: &ServiceName,
         part: &FoundPart,
         app: Option<&AppSpec>,
-        grace_max: Duration,
+        grace: Duration,
     ) -> Result<(), EngineError> {
         let inspected = &part.inspected;
         if !inspected.state.running {
@@ -77,8 +74,8 @@ impl Engine {
         // The part's next start is a new one, not a retry.
         self.apps.unanswered_starts.lock().remove(&inspected.id);
 
-        let shown = format!("{service}/{}", part.name);
-        let grace = own_grace(inspected).min(grace_max);
+        let shown = display_name(service, &part.name);
+        let grace = if part.name == WHOLE_SERVICE { grace } else { own_grace(inspected).min(grace) };
         if let Some(declared) = app.and_then(|app| app.parts.get(&part.name)) {
             inspected.lift_quota();
             match self.run_hooks("pre_stop", &declared.pre_stop, inspected, &shown, grace).await {
@@ -91,19 +88,20 @@ impl Engine {
         self.stop_named(&inspected.id, &shown, Some(inspected), grace).await
     }
 
-    pub(in crate::docker) async fn kill_parts(&self, service: &ServiceName) -> Result<(), EngineError> {
+    /// Kills all parts at once. Succeeds if there are none, or if they have ended.
+    pub async fn kill(&self, service: &ServiceName) -> Result<(), EngineError> {
         let parts = self.found_parts(service).await?;
         let kills: Vec<_> =
             parts.iter().map(|part| self.kill_named(&part.inspected.id, service.as_str())).collect();
         join_all(kills).await.into_iter().try_for_each(|killed| killed.map(drop))
     }
 
-    /// Removes an app's containers, networks and control group. The engine's records of volumes on other machines stay:
-    /// removing one that is still mounted may delete its files.
-    pub(in crate::docker) async fn remove_app(&self, service: &ServiceName) -> Result<(), EngineError> {
+    /// Removes the containers, networks and control group, but not the images. The engine's records of volumes on other
+    /// machines stay: removing one that is still mounted may delete its files.
+    pub async fn remove(&self, service: &ServiceName) -> Result<(), EngineError> {
         let mut parts = self.found_parts(service).await?;
         if parts.is_empty() {
-            return Ok(());
+            return self.epochs.forget(service);
         }
 
         let all: BTreeSet<PartName> = parts.iter().map(|part| part.name.clone()).collect();
@@ -111,6 +109,7 @@ impl Engine {
         if let Err(e) = remove_app_group(self.app_id(service)).await {
             tracing::warn!(%service, "its empty control group stays: {e}");
         }
+        self.epochs.forget(service)?;
         self.remove_app_networks(Some(service)).await
     }
 
@@ -134,7 +133,7 @@ impl Engine {
         dependents_first(removals).await
     }
 
-    /// Removes a part's container, once its layer is set aside and its log is kept. Nothing is kept of a one-off
+    /// Removes a part's container, once its files are set aside and its log is kept. Nothing is kept of a one-off
     /// command.
     pub(super) async fn remove_part(
         &self,
@@ -146,11 +145,12 @@ impl Engine {
             return self.remove_with_holder(container, service.as_str(), true).await;
         }
 
-        let epoch =
-            AppEpochs::read(&self.epochs, service).of(&self.container_status(service.clone(), container));
+        let epoch = self.epochs.read(service).of(&self.container_status(service.clone(), container));
+        self.set_own_volumes_aside(service, container, epoch).await?;
         self.set_layer_aside(service, container, epoch).await?;
         self.keep_log(service, container).await;
-        self.remove_with_holder(container, service.as_str(), true).await?;
+        // The manual of 0.2.0 promises that the engine's volumes of its containers are never deleted.
+        self.remove_with_holder(container, service.as_str(), !part.is_ungrouped()).await?;
         self.forget_layer(service, container)
     }
 

@@ -1,6 +1,5 @@
 //! Apps without an engine: plans, requests, epochs, the order of stops, and the folders of the volume.
 
-use super::epochs::AppEpochs;
 use super::exec::health_test;
 use super::folders::{file_sources, image_volumes, make_mountable, place_holders, remove_holders};
 use super::held_parts::gets_holder;
@@ -260,11 +259,11 @@ fn each_part_has_the_epoch_of_its_own_last_start() {
     let epochs = |db, job| status(db, job).parts.values().map(|part| part.epoch).collect::<Vec<_>>();
 
     assert_eq!(epochs(Some("1"), None), [0, 0], "nothing is recorded");
-    AppEpochs::begin(&engine.epochs, &status(None, None), 7).unwrap();
+    engine.epochs.begin(&status(None, None), 7).unwrap();
     assert_eq!(epochs(Some("1"), None), [7, 0]);
-    AppEpochs::begin(&engine.epochs, &status(Some("1"), None), 7).unwrap();
+    engine.epochs.begin(&status(Some("1"), None), 7).unwrap();
     assert_eq!(epochs(Some("1"), Some("2")), [7, 7]);
-    AppEpochs::begin(&engine.epochs, &status(Some("1"), Some("2")), 9).unwrap();
+    engine.epochs.begin(&status(Some("1"), Some("2")), 9).unwrap();
     assert_eq!(epochs(Some("3"), Some("2")), [9, 7]);
     assert_eq!(status(Some("1"), Some("4")).epoch, 7, "what runs is of the earlier epoch");
 }
@@ -366,20 +365,41 @@ fn only_an_empty_folder_is_filled_and_only_once() {
     let mut archive = tar::Builder::new(Vec::new());
     archive.append_dir_all("data", image.path()).unwrap();
     let archive = archive.into_inner().unwrap();
-    let seeding = |at: &str| Seeding::new(&bind(dir.path(), at, "/data"), "notes");
+    let seeding = |at: &str| Seeding::new(&bind(dir.path(), at, "/data"), "notes", true);
 
     let filled = seeding("volumes/a");
     assert!(filled.unpack(&archive[..700]).is_err() && filled.is_due().unwrap(), "interrupted");
-    filled.finish(&filled.unpack(&archive[..]).unwrap()).unwrap();
+    filled.finish(filled.unpack(&archive[..]).unwrap()).unwrap();
     fs::remove_file(dir.path().join("volumes/a/first")).unwrap();
     assert!(!filled.is_due().unwrap(), "the app has emptied it");
 
     let used = seeding("volumes/b");
-    let unpacked = used.unpack(&archive[..]).unwrap();
     fs::create_dir_all(dir.path().join("volumes/b/letters")).unwrap();
-    assert!(!used.is_due().unwrap() && used.finish(&unpacked).is_err());
-    assert!(dir.path().join("volumes/b/letters").exists());
-    assert_eq!(used.unpack(std::io::empty()).unwrap(), InImage::NoFolder);
+    assert!(!used.is_due().unwrap());
+    assert_eq!(seeding("volumes/c").unpack(std::io::empty()).unwrap().1, InImage::NoFolder);
+}
+
+#[test]
+fn the_root_of_a_services_volume_gets_the_images_files_and_nothing_else() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("volume");
+    fs::create_dir(&root).unwrap();
+    let mut archive = tar::Builder::new(Vec::new());
+    for name in ["data/first", "data/../../../outside"] {
+        let mut header = tar::Header::new_gnu();
+        header.set_mode(0o640);
+        header.set_uid(rustix::process::getuid().as_raw().into());
+        header.set_gid(rustix::process::getgid().as_raw().into());
+        header.set_size(0);
+        header.as_old_mut().name[..name.len()].copy_from_slice(name.as_bytes());
+        header.set_cksum();
+        archive.append(&header, std::io::empty()).unwrap();
+    }
+
+    let seeding = Seeding::new(&BindMount::plain(&root, "/data", false), "notes", false);
+    seeding.finish(seeding.unpack(&archive.into_inner().unwrap()[..]).unwrap()).unwrap();
+    let names = |folder| fs::read_dir(folder).unwrap().map(|it| it.unwrap().file_name()).collect::<Vec<_>>();
+    assert_eq!([names(dir.path()), names(&root)], [["volume"], ["first"]]);
 }
 
 #[test]

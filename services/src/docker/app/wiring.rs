@@ -81,7 +81,7 @@ pub(super) fn wire_in_order(
     }
 
     for (key, network) in ordered {
-        let members = members(plan, parts, key, network, in_hosts_file)?;
+        let members = members(plan, parts, key, network, in_hosts_file && !plan.is_service())?;
         let mut hosts = Vec::new();
         if in_hosts_file {
             for (_, attachment) in &members {

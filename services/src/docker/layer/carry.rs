@@ -2,12 +2,12 @@
 //! starts. So adding the volume is all that a person has to do.
 
 use super::set_aside::SetAside;
-use super::tree::{Transfer, entries_below, inside, place};
+use super::tree::copy_tree;
 use crate::docker::epoch_file::file_error;
+use crate::docker::filling::Filling;
 use crate::docker::inspect::Inspected;
 use crate::docker::lifecycle::{planned_mounts, require_mounted};
-use crate::docker::{BindMount, Engine, EngineError, populate_volume, subpath};
-use std::fs;
+use crate::docker::{BindMount, Engine, EngineError, subpath};
 use std::io;
 use std::path::Path;
 use thermidor_host::clock::unix_ms;
@@ -56,7 +56,9 @@ impl Engine {
 
 impl Carry {
     /// Records which of the mounts are empty and have data waiting. Blocks.
-    fn begin(mut aside: SetAside, binds: Vec<BindMount>) -> Result<Self, EngineError> {
+    fn begin(mut aside: SetAside, mut binds: Vec<BindMount>) -> Result<Self, EngineError> {
+        // A folder is filled before those in it.
+        binds.sort_by(|a, b| a.path.cmp(&b.path));
         for bind in binds.iter().filter(|bind| !bind.read_only) {
             let is_below = |file: &String| *file != bind.path && Path::new(file).starts_with(&bind.path);
             // A person may have deleted the files, and left their record.
@@ -65,8 +67,7 @@ impl Carry {
             }
 
             require_mounted(&aside.service, bind.mountpoint.as_deref())?;
-            subpath::create(bind)?;
-            if populate_volume::is_empty(&bind.source())? {
+            if Filling::is_due(bind).map_err(|e| file_error("read", &bind.source(), e))? {
                 aside.carried.insert(bind.path.clone());
             }
         }
@@ -75,7 +76,12 @@ impl Carry {
         Ok(Self { aside, binds })
     }
 
-    /// Copies the data over what the image has put into the folders.
+    /// Whether the data is that of the engine's volumes, which replaces the files of the image.
+    pub(in crate::docker) fn is_of_volumes(&self) -> bool {
+        !self.aside.volumes.is_empty()
+    }
+
+    /// Copies the data into the folders. That of a layer goes over what the image has put there.
     pub(in crate::docker) async fn finish(self) -> Result<(), EngineError> {
         let folder = self.aside.folder.clone();
         blocking(move || self.copy()).await.map_err(|e| file_error("fill a new volume from", &folder, e))
@@ -94,21 +100,25 @@ impl Carry {
             }
 
             let from = aside.path_of(&bind.path);
-            let top = Path::new(bind.subpath.as_deref().unwrap_or_default());
-            place(&from, &fs::symlink_metadata(&from)?, &bind.host, top, Transfer::Copy)?;
-            for entry in entries_below(&from, Path::new("/"), &|_| true)? {
-                let file = inside(&from, &entry.path);
-                let below = inside(top, &entry.path);
-                place(&file, &entry.metadata, &bind.host, &below, Transfer::Copy)?;
+            if aside.volumes.is_empty() {
+                let top = Path::new(bind.subpath.as_deref().unwrap_or_default());
+                copy_tree(&from, &bind.host, top)?;
+                rustix::fs::syncfs(subpath::create_below(&bind.host, top)?)?;
+            } else {
+                // After a failover in the middle of this, the service must not find half a database.
+                let filling = Filling::begin(bind)?;
+                let copy = filling.staging().join("carried");
+                copy_tree(&from, filling.staging(), Path::new("carried"))?;
+                filling.finish(Some(&copy))?;
             }
-            rustix::fs::syncfs(subpath::create_below(&bind.host, top)?)?;
 
             aside.data.retain(|file| !Path::new(file).starts_with(&bind.path));
             aside.at_ms = unix_ms();
             tracing::info!(service = %aside.service, path = %bind.path, "filled the new volume from the former container");
         }
 
-        aside.awaits_start = false;
+        // The container that has them in its own volumes may be removed before it ever starts.
+        aside.awaits_start = aside.handed_to.is_some();
         aside.write()
     }
 }
@@ -116,6 +126,7 @@ impl Carry {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
     use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 
     fn write(file: &Path, text: &str) {

@@ -57,12 +57,11 @@ impl Engine {
     /// Inspects the layer of a service's container, or the layers of an app's containers.
     pub async fn check_layers(&self, found: &ContainerStatus) -> Result<LayerFindings, EngineError> {
         let rules = (self.layer_rules)(&found.service);
-        let containers = if found.parts.is_empty() { vec![found] } else { found.parts.values().collect() };
         let mut findings = LayerFindings::default();
         let mut has_known = false;
         let mut has_unknown = false;
 
-        for status in containers.into_iter().filter(|status| status.started_at.is_some()) {
+        for status in found.parts.values().filter(|status| status.started_at.is_some()) {
             // Without the lock, the container's record could be written while its layer is set aside.
             let layer_lock = self.lock_layer(&status.id).await;
             let Some(container) = self.inspect_alone(&status.id).await? else { continue };

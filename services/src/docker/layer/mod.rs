@@ -7,12 +7,16 @@
 mod carry;
 mod check;
 mod export;
+mod own_volumes;
 mod record;
 mod set_aside;
 mod tree;
 
+pub(super) use carry::Carry;
 pub use check::{LayerFindings, LooseData};
+pub use own_volumes::OwnVolume;
 pub use set_aside::SetAside;
+pub(super) use tree::copy_tree;
 
 use super::inspect::Inspected;
 use super::{ContainerStatus, Engine, LABEL_PART};

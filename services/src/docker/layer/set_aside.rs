@@ -22,7 +22,7 @@ use thermidor_model::spec::PartName;
 use tokio::sync::OwnedMutexGuard;
 
 /// The folder below that of a [`SetAside`] which has the container's files.
-const FILES: &str = "files";
+pub(super) const FILES: &str = "files";
 /// The record in the folder of a [`SetAside`]. It is written last.
 const ABOUT: &str = "about.json";
 
@@ -44,6 +44,12 @@ pub struct SetAside {
     /// The paths in the container whose new volumes are being filled from these files.
     #[serde(default)]
     pub(super) carried: BTreeSet<String>,
+    /// The folders of the engine's volumes, if these are their files and not those of the layer.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) volumes: BTreeSet<String>,
+    /// The id of the container whose own volumes were filled from these files.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) handed_to: Option<String>,
 }
 
 impl SetAside {
@@ -58,6 +64,8 @@ impl SetAside {
             data: BTreeSet::new(),
             awaits_start: false,
             carried: BTreeSet::new(),
+            volumes: BTreeSet::new(),
+            handed_to: None,
         }
     }
 
@@ -67,7 +75,7 @@ impl SetAside {
     }
 
     /// Reads the record in a folder. Returns `None` if the copy is not complete.
-    fn read(folder: &Path) -> io::Result<Option<Self>> {
+    pub(super) fn read(folder: &Path) -> io::Result<Option<Self>> {
         let Some(bytes) = read_if_there(&folder.join(ABOUT))? else { return Ok(None) };
         Ok(Some(Self { folder: folder.to_owned(), ..serde_json::from_slice::<Self>(&bytes)? }))
     }
@@ -205,7 +213,7 @@ impl Engine {
 }
 
 /// Removes a copy that has failed, so that it takes no space. The container still has all of it.
-fn discard(folder: &Path) {
+pub(super) fn discard(folder: &Path) {
     if let Err(e) = remove_dir_if_there(folder) {
         tracing::warn!("can't remove the incomplete copy {}: {e}", folder.display());
     }

@@ -189,3 +189,23 @@ pub(super) fn place(
     set_owner_and_mode(&copy)?;
     copy.set_modified(metadata.modified()?)
 }
+
+/// Copies a folder with all its contents to `below` in `to_root`.
+pub(in crate::docker) fn copy_tree(from: &Path, to_root: &Path, below: &Path) -> io::Result<()> {
+    place_tree(from, &entries_below(from, Path::new("/"), &|_| true)?, to_root, below, Transfer::Copy)
+}
+
+/// Like [`place`], for a folder and these entries of it.
+pub(super) fn place_tree(
+    from: &Path,
+    entries: &[LayerEntry],
+    to_root: &Path,
+    below: &Path,
+    transfer: Transfer,
+) -> io::Result<()> {
+    place(from, &fs::symlink_metadata(from)?, to_root, below, transfer)?;
+    for entry in entries {
+        place(&inside(from, &entry.path), &entry.metadata, to_root, &inside(below, &entry.path), transfer)?;
+    }
+    Ok(())
+}

@@ -77,14 +77,15 @@ fn plan_on(folder: PathBuf, mountpoint: Option<PathBuf>, app: &AppSpec) -> AppPl
     recipe::app::resolve(&name("diary"), &service_on(box_volume()), app, &inputs, &|_, _| None).unwrap()
 }
 
+fn folder_of(plan: &AppPlan) -> PathBuf {
+    plan.volume.clone().unwrap().folder
+}
+
 async fn prepared(fixture: &TestEngine, app: &AppSpec) -> (AppPlan, ContainerStatus) {
     let plan = plan_on(fixture.folder("volume"), None, app);
-    assert_eq!(fixture.engine.prepare_app(&plan).await, Readiness::Ready);
+    assert_eq!(fixture.engine.prepare(&plan).await, Readiness::Ready);
     let found = fixture.engine.find(&plan.service).await.unwrap().unwrap();
-    assert!(
-        fixture.engine.is_app_current(&found, &plan).await && found.plan_hash == plan.hash(),
-        "{found:?}"
-    );
+    assert!(fixture.engine.is_current(&found, &plan).await && found.plan_hash == plan.hash(), "{found:?}");
     (plan, found)
 }
 
@@ -97,7 +98,7 @@ async fn start_all(engine: &Engine, plan: &AppPlan, epoch: u64) -> ContainerStat
 async fn wait_for_file(plan: &AppPlan, file: &str) -> String {
     let began = Instant::now();
     loop {
-        match fs::read_to_string(plan.folder.join("folder").join(file)) {
+        match fs::read_to_string(folder_of(plan).join("folder").join(file)) {
             Ok(text) if text.ends_with('\n') => return text.trim().to_owned(),
             _ => assert!(began.elapsed() < TIMEOUT, "{file} is never written"),
         }
@@ -140,9 +141,7 @@ async fn parts_with_network_holders_keep_their_networks_and_names() {
 
     assert_eq!(wait_for_file(&plan, "names").await, "web 192.0.2.7 nas");
     assert_eq!(wait_for_file(&plan, "db").await, started.parts["db"].addresses[0].to_string());
-    assert!(
-        started.parts["web"].addresses.len() == 2 && fixture.engine.is_app_current(&started, &plan).await
-    );
+    assert!(started.parts["web"].addresses.len() == 2 && fixture.engine.is_current(&started, &plan).await);
 }
 
 #[tokio::test]
@@ -184,7 +183,7 @@ async fn an_app_is_one_container_to_the_daemon_and_the_guard() {
     restarted.kill(diary).await.unwrap();
     fixture.until(diary, "killed", |found| !found.running).await;
 
-    restarted.remove_unless_it_has_data(diary).await.unwrap();
+    restarted.remove(diary).await.unwrap();
     assert!(restarted.list().await.unwrap().is_empty() && !group.folder().exists());
 }
 
@@ -198,7 +197,7 @@ async fn a_command_has_the_mounts_and_networks_of_its_part() {
 
     let one_off = engine.start_one_off(&plan, "web", &command, 4, || true).await.unwrap();
     let found = engine.find(&plan.service).await.unwrap().unwrap();
-    assert!(found.running && found.epoch == 4 && engine.is_app_current(&found, &plan).await);
+    assert!(found.running && found.epoch == 4 && engine.is_current(&found, &plan).await);
     assert!(!FenceTarget::Container(found.id).is_empty().unwrap());
 
     start_all(engine, &plan, 4).await;
@@ -237,7 +236,7 @@ async fn only_changed_parts_and_those_on_their_network_are_created_again() {
 
     app.parts.remove("old");
     part(&mut app, "vpn").environment.insert("A".into(), EnvValue::Plain("b".into()));
-    let readiness = fixture.engine.prepare_app(&plan_on(first.folder.clone(), None, &app)).await;
+    let readiness = fixture.engine.prepare(&plan_on(folder_of(&first).clone(), None, &app)).await;
     assert!(
         matches!(&readiness, Readiness::Preparing(reason) if reason.contains("older settings")),
         "{readiness:?}"
@@ -282,7 +281,7 @@ async fn hooks_and_health_tests_run_and_parts_stop_in_their_order() {
 
     engine.start_part(&plan, "db", 1).await.unwrap();
     assert_eq!(engine.is_part_healthy(diary, "db").await.unwrap(), Some(false));
-    fs::write(plan.folder.join("folder/well"), "").unwrap();
+    fs::write(folder_of(&plan).join("folder/well"), "").unwrap();
     assert_eq!(engine.is_part_healthy(diary, "db").await.unwrap(), Some(true));
     assert!(engine.has_filled_a_folder(diary, "db").await && !engine.has_filled_a_folder(diary, "web").await);
 
@@ -292,7 +291,7 @@ async fn hooks_and_health_tests_run_and_parts_stop_in_their_order() {
 
     wait_for_file(&plan, "db").await;
     wait_for_file(&plan, "web").await;
-    engine.stop_app(diary, Some(&app)).await.unwrap();
+    engine.stop_with_hooks(diary, Some(&app), Duration::MAX).await.unwrap();
     assert_eq!(wait_for_file(&plan, "log").await, "after\nbefore\nweb\ndb");
 }
 
@@ -318,7 +317,7 @@ async fn files_nested_folders_and_the_images_own_volumes_are_in_the_apps_volume(
 
     let mut when_locked = None;
     let lock = async { when_locked = Some(fixture.engine.find(&plan.service).await.unwrap()) };
-    assert_eq!(fixture.engine.prepare_app_locked(&plan, lock).await, Readiness::Ready);
+    assert_eq!(fixture.engine.prepare_locked(&plan, lock).await, Readiness::Ready);
     assert_eq!(when_locked, Some(None), "its volumes are locked before a container is created");
     let unmounted = fixture.engine.start_part(&plan, "db", 1).await.unwrap_err();
     assert!(matches!(unmounted, EngineError::NotMounted { .. }), "{unmounted}");
@@ -355,12 +354,12 @@ async fn an_app_is_ready_only_while_the_radiator_has_what_it_needs() {
     let (plan, standby) = prepared(&fixture, &app).await;
 
     fs::remove_dir(&films).unwrap();
-    assert!(!fixture.engine.is_app_current(&standby, &plan).await);
+    assert!(!fixture.engine.is_current(&standby, &plan).await);
     fs::create_dir(&films).unwrap();
 
     let running = start_all(&fixture.engine, &plan, 1).await;
     fs::remove_dir(&films).unwrap();
-    assert!(fixture.engine.is_app_current(&running, &plan).await);
+    assert!(fixture.engine.is_current(&running, &plan).await);
     fixture.engine.kill(&plan.service).await.unwrap();
 
     let hub = part(&mut app, "hub");
@@ -373,13 +372,13 @@ async fn an_app_is_ready_only_while_the_radiator_has_what_it_needs() {
         permissions: "rw".into(),
     });
 
-    let mut plan = plan_on(plan.folder, None, &app);
+    let mut plan = plan_on(folder_of(&plan), None, &app);
     plan.parts.get_mut("hub").unwrap().container.image = ImageSource::pull("localhost:1/never/pulled:1");
     let lacks = Readiness::Failed(thermidor_model::failure::Failure::lack(&[
         stick.to_string(),
         "runtime other".into(),
     ]));
-    assert_eq!(fixture.engine.prepare_app(&plan).await, lacks);
+    assert_eq!(fixture.engine.prepare(&plan).await, lacks);
 }
 
 #[tokio::test]
@@ -406,7 +405,7 @@ async fn parts_join_several_networks_and_a_restore_test_runs_beside_them() {
     );
 
     let second = AppPlan { service: name("second"), ..plan.clone() };
-    let taken = fixture.engine.prepare_app(&second).await;
+    let taken = fixture.engine.prepare(&second).await;
     assert!(
         matches!(&taken, Readiness::Failed(reason) if reason.text.contains("10.229.7.0/24")),
         "{taken:?}"
@@ -415,7 +414,7 @@ async fn parts_join_several_networks_and_a_restore_test_runs_beside_them() {
     let trial = fixture.engine.for_test_restores();
     let restored = fixture.folder("restored");
     let tested = plan_on(restored, None, &app).for_test_restore();
-    assert_eq!(trial.prepare_app(&tested).await, Readiness::Ready);
+    assert_eq!(trial.prepare(&tested).await, Readiness::Ready);
     let beside = start_all(&trial, &tested, 5).await;
     assert_eq!(wait_for_file(&tested, "db").await, beside.parts["db"].addresses[0].to_string());
     assert_eq!(fixture.engine.list().await.unwrap(), std::slice::from_ref(&serving));

@@ -1,6 +1,7 @@
 //! Filler's quota on a service's container.
 
 use super::set_up;
+use crate::engine::AsService as _;
 use crate::engine::{TIMEOUT, name, script};
 use std::time::{Duration, Instant};
 use thermidor_host::cpu_cgroup::CpuGroup;
@@ -19,8 +20,8 @@ async fn a_quota_slows_a_container_without_changing_it_and_is_lifted_for_its_sto
     let fixture = set_up().await;
     let batch = name("batch");
     let plan = ContainerSpec { cpus_max: Some(0.5), ..script("batch", "trap : TERM; while :; do :; done") };
-    assert_eq!(fixture.engine.prepare(&plan).await, Readiness::Ready);
-    let cgroup = cgroup_of(fixture.engine.start(&batch, 1).await.unwrap().pid.unwrap()).unwrap();
+    assert_eq!(fixture.engine.prepare_service(&plan).await, Readiness::Ready);
+    let cgroup = cgroup_of(fixture.engine.start_service(&batch, 1).await.unwrap().pid.unwrap()).unwrap();
     let group = CpuGroup::of_container(cgroup.folder());
 
     group.throttle(0.1).unwrap();
@@ -30,12 +31,12 @@ async fn a_quota_slows_a_container_without_changing_it_and_is_lifted_for_its_sto
     let cores = Duration::from_nanos(cgroup.cpu_ns().unwrap() - before_ns).div_duration_f64(began.elapsed());
 
     assert!(cores < 0.2, "{cores}");
-    let found = fixture.engine.find(&batch).await.unwrap().unwrap();
-    assert!(fixture.engine.is_current(&found, &plan).await);
+    assert!(fixture.engine.is_service_current(&plan).await);
 
     // The script ignores SIGTERM, so the stop goes on until the container is killed.
     let (stopped, ()) = tokio::join!(fixture.engine.stop(&batch, TIMEOUT), async {
-        while quota(&group).as_deref() != Some("50000") {
+        // Its own limit is in the group below.
+        while !matches!(quota(&group).as_deref(), Some("max" | "-1")) {
             assert!(began.elapsed() < TIMEOUT, "its quota is {:?}", quota(&group));
             tokio::time::sleep(Duration::from_millis(20)).await;
         }

@@ -1,6 +1,7 @@
 //! What a container writes outside its volumes.
 
 use super::{bind, set_up};
+use crate::engine::AsService as _;
 use crate::engine::{TestEngine, name, script};
 use std::fs;
 use std::path::PathBuf;
@@ -15,8 +16,8 @@ const COUNT_RUNS: &str = "mkdir -p /app/data; echo >> /app/data/runs; chown -R 7
                       sleep 0.1; exit $(wc -l < /app/data/runs)";
 
 async fn run(fixture: &TestEngine, plan: &ContainerSpec, epoch: u64) -> i64 {
-    assert_eq!(fixture.engine.prepare(plan).await, Readiness::Ready);
-    fixture.engine.start(&name("notes"), epoch).await.unwrap();
+    assert_eq!(fixture.engine.prepare_service(plan).await, Readiness::Ready);
+    fixture.engine.start_service(&name("notes"), epoch).await.unwrap();
     fixture.until(&name("notes"), "ended", |found| !found.running).await.exit_code.unwrap()
 }
 
@@ -46,7 +47,7 @@ async fn a_layer_outlasts_a_restart_but_is_set_aside_once_its_service_has_run_el
     assert_eq!(findings.tie(), Some(LayerTie::Unchecked), "no check has seen it run, as after an upgrade");
 
     elsewhere.store(3, Ordering::Relaxed);
-    let refused = fixture.engine.start(&name("notes"), 4).await.unwrap_err();
+    let refused = fixture.engine.start_service(&name("notes"), 4).await.unwrap_err();
     assert!(matches!(refused, EngineError::NotPrepared { .. }), "{refused}");
 
     assert_eq!(run(&fixture, &plan, 4).await, 1);
@@ -67,7 +68,7 @@ async fn a_new_volume_of_a_service_gets_the_data_of_its_former_container() {
     assert_eq!(run(&fixture, &plan, 1).await, 1);
 
     // A check writes such a record when it finds a late file.
-    let id = fixture.engine.find(&name("notes")).await.unwrap().unwrap().id;
+    let id = fixture.engine.find_service(&name("notes")).await.unwrap().unwrap().id;
     let records = fixture.config.layers.join("records");
     fs::create_dir_all(&records).unwrap();
     fs::write(records.join("notes.json"), format!(r#"{{"container":"{id}","data":["/app/data/runs"]}}"#))
@@ -75,7 +76,7 @@ async fn a_new_volume_of_a_service_gets_the_data_of_its_former_container() {
 
     let volume = fixture.folder("data");
     let with_volume = ContainerSpec { mounts: vec![bind(&volume, "/app/data")], ..script("notes", "exit 0") };
-    assert_eq!(fixture.engine.prepare(&with_volume).await, Readiness::Ready);
+    assert_eq!(fixture.engine.prepare_service(&with_volume).await, Readiness::Ready);
     assert_eq!(fixture.engine.maintain_set_aside().await.unwrap().len(), 1);
 
     assert_eq!(run(&fixture, &with_volume, 2).await, 0);

@@ -10,6 +10,7 @@ mod races;
 
 use super::{REPORTS_OOM, set_up};
 use crate::engine;
+use crate::engine::AsService as _;
 use crate::engine::{TIMEOUT, name, script};
 use bytes::Bytes;
 use futures::StreamExt;
@@ -44,41 +45,41 @@ async fn a_prepared_container_is_started_adopted_and_stopped() {
     let notes = name("notes");
     let plan = script("notes", FOREVER);
 
-    let unprepared = fixture.engine.start(&notes, 1).await.unwrap_err();
+    let unprepared = fixture.engine.start_service(&notes, 1).await.unwrap_err();
     assert!(matches!(unprepared, EngineError::NotPrepared { .. }), "{unprepared}");
 
-    assert_eq!(fixture.engine.prepare(&plan).await, Readiness::Ready);
-    assert_eq!(fixture.engine.prepare(&plan).await, Readiness::Ready, "again: nothing to do");
-    let standby = fixture.engine.find(&notes).await.unwrap().unwrap();
+    assert_eq!(fixture.engine.prepare_service(&plan).await, Readiness::Ready);
+    assert_eq!(fixture.engine.prepare_service(&plan).await, Readiness::Ready, "again: nothing to do");
+    let standby = fixture.engine.find_service(&notes).await.unwrap().unwrap();
     assert!(!standby.running && standby.epoch == 0 && standby.exit_code.is_none());
 
-    let started = fixture.engine.start(&notes, 7).await.unwrap();
+    let started = fixture.engine.start_service(&notes, 7).await.unwrap();
     assert!(started.running && started.epoch == 7 && started.address.is_some() && started.pid.is_some());
 
     let restarted = Engine::connect(fixture.config.clone()).await.unwrap();
     assert_eq!(
-        restarted.list().await.unwrap(),
+        restarted.list_services().await.unwrap(),
         std::slice::from_ref(&started),
         "adopted after a restart of the daemon"
     );
-    assert_eq!(restarted.start(&notes, 7).await.unwrap(), started, "it runs already: well");
-    let stale = restarted.start(&notes, 8).await.unwrap_err();
+    assert_eq!(restarted.start_service(&notes, 7).await.unwrap(), started, "it runs already: well");
+    let stale = restarted.start_service(&notes, 8).await.unwrap_err();
     assert!(matches!(stale, EngineError::OtherEpoch { running: 7, wanted: 8, .. }), "{stale}");
 
     restarted.stop(&notes, Duration::from_secs(30)).await.unwrap();
-    let stopped = restarted.find(&notes).await.unwrap().unwrap();
+    let stopped = restarted.find_service(&notes).await.unwrap().unwrap();
     assert_eq!((stopped.running, stopped.exit_code), (false, Some(0)));
     restarted.stop(&notes, Duration::from_secs(30)).await.unwrap();
     restarted.kill(&notes).await.unwrap();
 
-    assert_eq!(restarted.start(&notes, 8).await.unwrap().epoch, 8);
+    assert_eq!(restarted.start_service(&notes, 8).await.unwrap().epoch, 8);
     restarted.kill(&notes).await.unwrap();
     fixture.until(&notes, "killed", |found| found.exit_code == Some(137)).await;
 
     restarted.remove(&notes).await.unwrap();
     restarted.remove(&notes).await.unwrap();
     restarted.stop(&notes, Duration::ZERO).await.unwrap();
-    assert_eq!(restarted.list().await.unwrap(), []);
+    assert_eq!(restarted.list_services().await.unwrap(), []);
 }
 
 #[tokio::test]
@@ -87,19 +88,19 @@ async fn a_changed_plan_recreates_only_a_stopped_container() {
     let notes = name("notes");
     let old = script("notes", FOREVER);
     let new = ContainerSpec { environment: BTreeMap::from([("A".into(), "b".into())]), ..old.clone() };
-    fixture.engine.prepare(&old).await;
-    let first = fixture.engine.start(&notes, 1).await.unwrap();
+    fixture.engine.prepare_service(&old).await;
+    let first = fixture.engine.start_service(&notes, 1).await.unwrap();
 
-    let readiness = fixture.engine.prepare(&new).await;
+    let readiness = fixture.engine.prepare_service(&new).await;
     assert!(
         matches!(&readiness, Readiness::Preparing(reason) if reason.contains("older settings")),
         "{readiness:?}"
     );
-    assert_eq!(fixture.engine.find(&notes).await.unwrap().unwrap(), first, "it runs on, untouched");
+    assert_eq!(fixture.engine.find_service(&notes).await.unwrap().unwrap(), first, "it runs on, untouched");
 
     fixture.engine.stop(&notes, Duration::from_secs(30)).await.unwrap();
-    assert_eq!(fixture.engine.prepare(&new).await, Readiness::Ready);
-    let second = fixture.engine.find(&notes).await.unwrap().unwrap();
+    assert_eq!(fixture.engine.prepare_service(&new).await, Readiness::Ready);
+    let second = fixture.engine.find_service(&notes).await.unwrap().unwrap();
     assert!(second.id != first.id && second.plan_hash == new.hash() && second.epoch == 0);
 }
 
@@ -116,13 +117,13 @@ exec perl -MIO::Socket::INET -e '
 async fn a_test_restore_is_isolated_and_removed_after_its_daemon_was_killed() {
     let fixture = set_up().await;
     let notes = name("notes");
-    fixture.engine.prepare(&script("notes", FOREVER)).await;
-    let serving = fixture.engine.start(&notes, 7).await.unwrap();
+    fixture.engine.prepare_service(&script("notes", FOREVER)).await;
+    let serving = fixture.engine.start_service(&notes, 7).await.unwrap();
 
     let data = fixture.folder("restored");
     let plan = ContainerSpec { mounts: vec![bind(&data, "/data")], ..script("notes", ISOLATED_SERVER) };
-    let trial = fixture.engine.start_test_restore(&plan).await.unwrap();
-    assert!(trial.running && trial.epoch == 0 && trial.id != serving.id, "{trial:?}");
+    let trial = fixture.engine.start_test_restore(&crate::engine::planned(&plan)).await.unwrap();
+    assert!(trial.running && trial.id != serving.id, "{trial:?}");
     assert_eq!(trial.address, None);
 
     let inside = ContainerNetns::of(trial.pid.unwrap()).unwrap();
@@ -142,14 +143,14 @@ async fn a_test_restore_is_isolated_and_removed_after_its_daemon_was_killed() {
     assert_eq!(std::fs::read_to_string(data.join("routes")).unwrap().trim(), "1", "no way to anywhere");
     assert_eq!(fixture.engine.test_restore_logs(&notes, 3).await.unwrap(), ["up at last"]);
     // A search for the home's services finds one instance, the one that serves.
-    assert_eq!(fixture.engine.list().await.unwrap(), std::slice::from_ref(&serving));
+    assert_eq!(fixture.engine.list_services().await.unwrap(), std::slice::from_ref(&serving));
 
     // The daemon that started it is gone; the next one only knows the home's name.
     let next = Engine::connect(fixture.config.clone()).await.unwrap();
     assert_eq!(next.remove_test_restores().await.unwrap(), 1);
     assert_eq!(next.find_test_restore(&notes).await.unwrap(), None);
     assert_eq!(next.remove_test_restores().await.unwrap(), 0);
-    assert_eq!(next.list().await.unwrap(), [serving]);
+    assert_eq!(next.list_services().await.unwrap(), [serving]);
 }
 
 #[tokio::test]
@@ -157,7 +158,7 @@ async fn a_test_restore_that_ends_at_once_is_reported_with_exit_code_and_output(
     let fixture = set_up().await;
     let notes = name("notes");
     let text = "echo first; echo 'no such folder' >&2; exit 3";
-    fixture.engine.start_test_restore(&script("notes", text)).await.unwrap();
+    fixture.engine.start_test_restore(&crate::engine::planned(&script("notes", text))).await.unwrap();
 
     let begun = std::time::Instant::now();
     let ended = loop {
@@ -173,7 +174,7 @@ async fn a_test_restore_that_ends_at_once_is_reported_with_exit_code_and_output(
     let mut log_lines = fixture.engine.test_restore_logs(&notes, 5).await.unwrap();
     log_lines.sort();
     assert_eq!(log_lines, ["first", "no such folder"]);
-    assert_eq!(fixture.engine.list().await.unwrap(), []);
+    assert_eq!(fixture.engine.list_services().await.unwrap(), []);
 }
 
 #[tokio::test]
@@ -183,17 +184,17 @@ async fn a_stop_waits_for_the_grace_period_and_no_longer() {
     let slow =
         "trap 'sleep 3; echo saved > /data/saved; exit 0' TERM; echo > /data/up; while :; do sleep 0.1; done";
     let plan = ContainerSpec { mounts: vec![bind(&data, "/data")], ..script("slow", slow) };
-    fixture.engine.prepare(&plan).await;
+    fixture.engine.prepare_service(&plan).await;
     let service = name("slow");
 
     for (budget, code, saved) in [(30, 0, true), (1, 137, false)] {
-        fixture.engine.start(&service, budget).await.unwrap();
+        fixture.engine.start_service(&service, budget).await.unwrap();
         while !data.join("up").exists() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
 
         fixture.engine.stop(&service, Duration::from_secs(budget)).await.unwrap();
-        let ended = fixture.engine.find(&service).await.unwrap().unwrap();
+        let ended = fixture.engine.find_service(&service).await.unwrap().unwrap();
         assert_eq!((ended.exit_code, data.join("saved").exists()), (Some(code), saved), "budget {budget} s");
         for file in ["up", "saved"] {
             std::fs::remove_file(data.join(file)).ok();
@@ -210,8 +211,8 @@ async fn a_program_stops_promptly_with_and_without_an_init() {
     let text = "echo $$ > /data/number; exec sleep 600";
     for (epoch, init) in [(1, false), (2, true)] {
         let plan = ContainerSpec { init, mounts: vec![bind(&data, "/data")], ..script("own", text) };
-        assert_eq!(fixture.engine.prepare(&plan).await, Readiness::Ready);
-        let found = fixture.engine.start(&service, epoch).await.unwrap();
+        assert_eq!(fixture.engine.prepare_service(&plan).await, Readiness::Ready);
+        let found = fixture.engine.start_service(&service, epoch).await.unwrap();
 
         let sleeps = || {
             let group = cgroup_of(found.pid.unwrap()).unwrap().processes().unwrap();
@@ -230,7 +231,7 @@ async fn a_program_stops_promptly_with_and_without_an_init() {
         let begun = std::time::Instant::now();
         fixture.engine.stop(&service, TIMEOUT).await.unwrap();
         assert!(begun.elapsed() < TIMEOUT / 2, "its whole budget was waited for");
-        assert!(!fixture.engine.find(&service).await.unwrap().unwrap().running);
+        assert!(!fixture.engine.find_service(&service).await.unwrap().unwrap().running);
     }
 }
 
@@ -239,8 +240,8 @@ async fn a_control_group_is_killed_and_measured_without_docker() {
     let fixture = set_up().await;
     let busy = name("busy");
     let many = "for i in 1 2 3 4; do (trap '' TERM; while :; do :; done) & done; wait";
-    fixture.engine.prepare(&ContainerSpec { cpus_max: Some(0.5), ..script("busy", many) }).await;
-    let found = fixture.engine.start(&busy, 1).await.unwrap();
+    fixture.engine.prepare_service(&ContainerSpec { cpus_max: Some(0.5), ..script("busy", many) }).await;
+    let found = fixture.engine.start_service(&busy, 1).await.unwrap();
 
     let group = cgroup_of(found.pid.unwrap()).unwrap();
     while group.cpu_ns().unwrap() < 50_000_000 || group.processes().unwrap().len() < 5 {
@@ -257,12 +258,12 @@ async fn a_control_group_is_killed_and_measured_without_docker() {
 async fn a_container_is_killed_by_its_id_without_knowing_its_control_group() {
     let fixture = set_up().await;
     let busy = name("busy");
-    fixture.engine.prepare(&script("busy", "trap '' TERM; while :; do sleep 0.1; done")).await;
+    fixture.engine.prepare_service(&script("busy", "trap '' TERM; while :; do sleep 0.1; done")).await;
     let standby = fixture.engine.find(&busy).await.unwrap().unwrap();
     let fence_target = FenceTarget::Container(standby.id);
     assert!(fence_target.is_empty().unwrap(), "created, not started");
 
-    let found = fixture.engine.start(&busy, 1).await.unwrap();
+    let found = fixture.engine.start_service(&busy, 1).await.unwrap();
     assert!(!fence_target.is_empty().unwrap());
     let group = cgroup_of(found.pid.unwrap()).unwrap();
     assert!(fence_target.is_same(&FenceTarget::Cgroup(group.folder().to_owned())), "{group:?}");
@@ -281,8 +282,8 @@ async fn limits_of_memory_and_processes_are_in_force_and_nothing_is_restarted_by
                 print $n < 100 ? 'refused' : 'forked', qq(\\n); kill 9, -1";
     let perl = |text: &str| Some(["perl", "-e", text].map(String::from).to_vec());
     let forks = ContainerSpec { command: perl(many), pids_max: 30, ..script("forks", "") };
-    assert_eq!(fixture.engine.prepare(&forks).await, Readiness::Ready);
-    fixture.engine.start(&name("forks"), 1).await.unwrap();
+    assert_eq!(fixture.engine.prepare_service(&forks).await, Readiness::Ready);
+    fixture.engine.start_service(&name("forks"), 1).await.unwrap();
     fixture.until(&name("forks"), "ended", |found| !found.running).await;
     let lines = fixture.engine.logs(&name("forks"), false, None).await.unwrap();
     let lines: Vec<_> = lines.map(|l| l.unwrap().text).collect().await;
@@ -290,13 +291,13 @@ async fn limits_of_memory_and_processes_are_in_force_and_nothing_is_restarted_by
 
     let eats = "my $x = 'x' x (256 << 20); sleep 1; print length $x";
     let eats = ContainerSpec { command: perl(eats), memory_max_bytes: Some(64 << 20), ..script("eats", "") };
-    assert_eq!(fixture.engine.prepare(&eats).await, Readiness::Ready);
-    fixture.engine.start(&name("eats"), 1).await.unwrap();
+    assert_eq!(fixture.engine.prepare_service(&eats).await, Readiness::Ready);
+    fixture.engine.start_service(&name("eats"), 1).await.unwrap();
     let ended = fixture.until(&name("eats"), "ended", |found| !found.running).await;
     assert!(ended.exit_code == Some(137) && (ended.oom || !REPORTS_OOM), "{ended:?}");
 
     tokio::time::sleep(Duration::from_secs(2)).await;
-    for found in fixture.engine.list().await.unwrap() {
+    for found in fixture.engine.list_services().await.unwrap() {
         assert!(!found.running, "restarted: {found:?}");
     }
 }
@@ -306,11 +307,11 @@ async fn a_container_without_its_volume_is_not_started() {
     let fixture = set_up().await;
     let data = fixture.folder("data");
     let mount = BindMount { mountpoint: Some(data.clone()), ..bind(&data, "/data") };
-    fixture.engine.prepare(&ContainerSpec { mounts: vec![mount], ..script("notes", FOREVER) }).await;
+    fixture.engine.prepare_service(&ContainerSpec { mounts: vec![mount], ..script("notes", FOREVER) }).await;
 
-    let error = fixture.engine.start(&name("notes"), 1).await.unwrap_err();
+    let error = fixture.engine.start_service(&name("notes"), 1).await.unwrap_err();
     assert!(matches!(error, EngineError::NotMounted { .. }), "{error}");
-    assert!(!fixture.engine.find(&name("notes")).await.unwrap().unwrap().running);
+    assert!(!fixture.engine.find_service(&name("notes")).await.unwrap().unwrap().running);
 }
 
 #[tokio::test]
@@ -318,10 +319,10 @@ async fn a_container_that_dies_at_once_is_reported_with_exit_code_output_and_eve
     let fixture = set_up().await;
     let mut events = Box::pin(fixture.engine.events(0).await.unwrap());
     let script = script("frail", "echo to out; echo to err >&2; sleep 0.2; exit 3");
-    fixture.engine.prepare(&script).await;
+    fixture.engine.prepare_service(&script).await;
     let frail = name("frail");
 
-    fixture.engine.start(&frail, 1).await.unwrap();
+    fixture.engine.start_service(&frail, 1).await.unwrap();
     let next = async {
         loop {
             let event = events.next().await.unwrap().unwrap();
@@ -368,7 +369,7 @@ fn built(line: &str) -> ImageSource {
 async fn an_image_is_built_from_its_context_and_a_failed_build_shows_its_last_output() {
     let mut fixture = set_up().await;
     let broken = ContainerSpec { image: built("echo so far; exit 9"), ..script("notes", "true") };
-    let failed = fixture.engine.prepare(&broken).await;
+    let failed = fixture.engine.prepare_service(&broken).await;
     let Readiness::Failed(reason) = failed else { panic!("{failed:?}") };
     let code = ["returned a non-zero code: 9", "exit status 9"];
     assert!(code.iter().any(|code| reason.text.contains(code)), "{reason}");
@@ -382,14 +383,18 @@ async fn an_image_is_built_from_its_context_and_a_failed_build_shows_its_last_ou
     let text = "id -u; echo mine >> /data/sub/file && cat /data/sub/file; sleep 0.1";
     let plan =
         ContainerSpec { image, mounts: vec![mount], user: Some("1234".into()), ..script("notes", text) };
-    assert_eq!(fixture.engine.prepare(&plan).await, Readiness::Ready);
+    assert_eq!(fixture.engine.prepare_service(&plan).await, Readiness::Ready);
 
     let until_filled = || !data.join("sub/file").exists();
-    let late = fixture.engine.start_leased(&name("notes"), 1, until_filled).await.unwrap_err();
+    let late = fixture
+        .engine
+        .start_leased_part(&crate::engine::planned(&script("notes", "")), "", 1, until_filled)
+        .await
+        .unwrap_err();
     assert!(matches!(late, EngineError::LeaseEnded { .. }), "{late}");
 
     for epoch in 2..=3 {
-        let started = fixture.engine.start(&name("notes"), epoch).await.unwrap();
+        let started = fixture.engine.start_service(&name("notes"), epoch).await.unwrap();
         let unkept: Vec<&str> = started.unkept.iter().map(|own| own.path.as_str()).collect();
         assert_eq!(unkept, ["/kept"], "the image declares it, and nothing is mounted there");
         let ended = fixture.until(&name("notes"), "ended", |found| !found.running).await;
@@ -404,21 +409,21 @@ async fn an_image_is_built_from_its_context_and_a_failed_build_shows_its_last_ou
 async fn an_unavailable_image_is_reported() {
     let fixture = set_up().await;
     let image = ImageSource::pull("localhost:1/never/there:1");
-    let failed = fixture.engine.prepare(&ContainerSpec { image, ..script("notes", "true") }).await;
+    let failed = fixture.engine.prepare_service(&ContainerSpec { image, ..script("notes", "true") }).await;
     assert!(
         matches!(&failed, Readiness::Failed(reason) if reason.text.contains("localhost:1")),
         "{failed:?}"
     );
-    assert_eq!(fixture.engine.list().await.unwrap(), []);
+    assert_eq!(fixture.engine.list_services().await.unwrap(), []);
 }
 
 #[tokio::test]
 async fn a_container_has_few_privileges_and_cannot_gain_more() {
     let fixture = set_up().await;
     let text = "grep -E '^(CapBnd|NoNewPrivs)' /proc/self/status; touch /x || echo read-only; hostname";
-    fixture.engine.prepare(&ContainerSpec { read_only_root: true, ..script("notes", text) }).await;
+    fixture.engine.prepare_service(&ContainerSpec { read_only_root: true, ..script("notes", text) }).await;
 
-    fixture.engine.start(&name("notes"), 1).await.unwrap();
+    fixture.engine.start_service(&name("notes"), 1).await.unwrap();
     fixture.until(&name("notes"), "ended", |found| !found.running).await;
 
     let lines = fixture.engine.logs(&name("notes"), false, None).await.unwrap();
@@ -454,17 +459,17 @@ async fn after_a_restart_docker_is_used_again_and_its_containers_are_found() {
     let socket = fixture.dir.path().join("bridge");
     let up = bridge(&socket, &fixture.config.socket);
     let engine = Engine::new(EngineConfig { socket: socket.clone(), ..fixture.config.clone() }).unwrap();
-    engine.prepare(&script("notes", FOREVER)).await;
-    let started = engine.start(&name("notes"), 1).await.unwrap();
+    engine.prepare_service(&script("notes", FOREVER)).await;
+    let started = engine.start_service(&name("notes"), 1).await.unwrap();
 
     up.abort();
     assert!(up.await.unwrap_err().is_cancelled());
     std::fs::remove_file(&socket).unwrap();
-    let error = engine.list().await.unwrap_err();
+    let error = engine.list_services().await.unwrap_err();
     assert!(error.is_temporary() && matches!(error, EngineError::Gone { .. }), "{error}");
 
     let up = bridge(&socket, &fixture.config.socket);
-    assert_eq!(engine.list().await.unwrap(), [started]);
+    assert_eq!(engine.list_services().await.unwrap(), [started]);
     up.abort();
 }
 
@@ -500,23 +505,23 @@ async fn a_running_container_keeps_a_volume_that_is_unmounted() {
     let mount = BindMount { mountpoint: Some(volume.clone()), ..bind(&volume, "/data") };
     let text = "[ -e /data/file ] || exit 9; while [ -e /data/file ]; do sleep 0.1; done; exit 8";
     let text = format!("trap 'exit 0' TERM; {text}");
-    fixture.engine.prepare(&ContainerSpec { mounts: vec![mount], ..script("notes", &text) }).await;
+    fixture.engine.prepare_service(&ContainerSpec { mounts: vec![mount], ..script("notes", &text) }).await;
 
     // The container is created before its volume is mounted, as on a radiator to which the service fails over.
     let none = None::<&std::ffi::CStr>;
     rustix::mount::mount("none", &volume, "tmpfs", rustix::mount::MountFlags::empty(), none).unwrap();
     std::fs::write(volume.join("file"), "").unwrap();
-    fixture.engine.start(&name("notes"), 1).await.unwrap();
+    fixture.engine.start_service(&name("notes"), 1).await.unwrap();
 
     rustix::mount::unmount(&volume, rustix::mount::UnmountFlags::empty()).unwrap();
     assert!(!volume.join("file").exists(), "gone on the radiator");
     tokio::time::sleep(Duration::from_secs(1)).await;
-    let found = fixture.engine.find(&name("notes")).await.unwrap().unwrap();
+    let found = fixture.engine.find_service(&name("notes")).await.unwrap().unwrap();
     assert!(found.running, "and still there in the container: {found:?}");
 
     fixture.engine.stop(&name("notes"), TIMEOUT).await.unwrap();
-    assert_eq!(fixture.engine.find(&name("notes")).await.unwrap().unwrap().exit_code, Some(0));
-    let again = fixture.engine.start(&name("notes"), 2).await.unwrap_err();
+    assert_eq!(fixture.engine.find_service(&name("notes")).await.unwrap().unwrap().exit_code, Some(0));
+    let again = fixture.engine.start_service(&name("notes"), 2).await.unwrap_err();
     assert!(matches!(again, EngineError::NotMounted { .. }), "it is not started without: {again}");
     drop(shared);
 }
@@ -534,12 +539,12 @@ async fn two_folders_of_a_volume_are_two_in_the_container() {
     let mounts = vec![below("one", "/a"), below("two/2", "/b")];
     let plan = ContainerSpec { mounts, ..script("notes", "echo a > /a/file; [ ! -e /b/file ]") };
 
-    assert_eq!(fixture.engine.prepare(&plan).await, Readiness::Ready);
+    assert_eq!(fixture.engine.prepare_service(&plan).await, Readiness::Ready);
 
     // The container is created before its volume is mounted, and the new volume does not have the folders yet.
     let none = None::<&std::ffi::CStr>;
     rustix::mount::mount("none", &volume, "tmpfs", rustix::mount::MountFlags::empty(), none).unwrap();
-    fixture.engine.start(&name("notes"), 1).await.unwrap();
+    fixture.engine.start_service(&name("notes"), 1).await.unwrap();
     let ended = fixture.until(&name("notes"), "ended", |found| !found.running).await;
 
     let written = (volume.join("one/file").exists(), volume.join("two/2").is_dir());

@@ -2,6 +2,7 @@
 
 use super::FOREVER;
 use super::set_up;
+use crate::engine::AsService as _;
 use crate::engine::{name, script};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -21,8 +22,10 @@ async fn each_service_has_a_network_for_as_long_as_it_needs_one() {
 
     let mut subnets = BTreeSet::new();
     for service in [&notes, &wiki] {
-        assert_eq!(engine.prepare(&plan(service.as_str())).await, Readiness::Ready);
-        let Some(IpAddr::V4(ip)) = engine.start(service, 1).await.unwrap().address else { panic!("no IPv4") };
+        assert_eq!(engine.prepare_service(&plan(service.as_str())).await, Readiness::Ready);
+        let Some(IpAddr::V4(ip)) = engine.start_service(service, 1).await.unwrap().address else {
+            panic!("no IPv4")
+        };
         subnets.insert(ip.to_bits() >> 3);
         let routes = std::fs::read_to_string("/proc/net/route").unwrap();
         assert!(routes.contains(&engine.bridge(service)), "the firewall knows it by that name: {routes}");
@@ -45,11 +48,11 @@ async fn each_service_has_a_network_for_as_long_as_it_needs_one() {
     fixture.until(&notes, "killed", |found| !found.running).await;
     // Docker removes the network of a container that does not run; Podman refuses.
     if docker.remove_network(&engine.container(&notes)).await.is_ok() {
-        engine.start(&notes, 2).await.unwrap_err();
-        assert_eq!(engine.prepare(&plan("notes")).await, Readiness::Ready);
+        engine.start_service(&notes, 2).await.unwrap_err();
+        assert_eq!(engine.prepare_service(&plan("notes")).await, Readiness::Ready);
     }
 
-    assert!(engine.start(&notes, 2).await.unwrap().address.is_some());
+    assert!(engine.start_service(&notes, 2).await.unwrap().address.is_some());
     engine.remove(&notes).await.unwrap();
     engine.remove_networks_except(&BTreeSet::new()).await.unwrap();
 }

@@ -1,6 +1,7 @@
 //! An engine refuses some requests only because of what it is doing at that moment. That is no failure of a service.
 
 use super::{FOREVER, bind, set_up};
+use crate::engine::AsService as _;
 use crate::engine::{BASE, name, script};
 use std::process::Command;
 use std::sync::Arc;
@@ -28,9 +29,9 @@ async fn a_volume_is_filled_although_an_earlier_try_creates_its_container_late()
     let data = fixture.folder("data");
     let mounts = vec![BindMount { seed: true, ..bind(&data, "/etc/skel") }];
     let plan = ContainerSpec { mounts, ..script("notes", FOREVER) };
-    assert_eq!(fixture.engine.prepare(&plan).await, Readiness::Ready);
+    assert_eq!(fixture.engine.prepare_service(&plan).await, Readiness::Ready);
 
-    fixture.behind_proxy(create_first).await.start(&notes, 1).await.unwrap();
+    fixture.behind_proxy(create_first).await.start_service(&notes, 1).await.unwrap();
     assert!(data.join(".profile").exists());
     assert_eq!(tries.load(Ordering::SeqCst), 2);
 }
@@ -38,7 +39,7 @@ async fn a_volume_is_filled_although_an_earlier_try_creates_its_container_late()
 #[tokio::test]
 async fn a_container_is_described_although_a_process_ends_while_podman_reads_it() {
     let fixture = set_up().await;
-    assert_eq!(fixture.engine.prepare(&script("notes", FOREVER)).await, Readiness::Ready);
+    assert_eq!(fixture.engine.prepare_service(&script("notes", FOREVER)).await, Readiness::Ready);
 
     let query_count = AtomicU32::new(0);
     let refuse_every_other = move |request: &str| {

@@ -1,6 +1,7 @@
 //! A mail service on a test engine, and a minimal SMTP client.
 
 use super::{TIMEOUT, TestEngine, name};
+use crate::engine::AsService as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -101,13 +102,13 @@ pub fn config_folder(fixture: &TestEngine) -> PathBuf {
 /// Prepares, configures and starts mail. Returns its address once it greets.
 pub async fn serve(fixture: &TestEngine, config: &MailConfig) -> IpAddr {
     write_config(&config_folder(fixture), config).unwrap();
-    let ready = fixture.engine.prepare(&plan(fixture)).await;
+    let ready = fixture.engine.prepare_service(&plan(fixture)).await;
     assert_eq!(ready, Readiness::Ready);
     start(fixture, 1).await
 }
 
 pub async fn start(fixture: &TestEngine, epoch: u64) -> IpAddr {
-    let found = fixture.engine.start(&name("mail"), epoch).await.unwrap();
+    let found = fixture.engine.start_service(&name("mail"), epoch).await.unwrap();
     let ip = found.address.unwrap();
     let begun = Instant::now();
 

@@ -1,9 +1,12 @@
 //! A test environment: an engine with its own home on the Docker that `THERMIDOR_TEST_DOCKER` names. It is cleaned when
 //! it goes out of scope.
 
+mod as_service;
 pub mod mail_fixture;
 pub mod podman;
 mod proxy;
+
+pub use as_service::{AsService, planned};
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -76,7 +79,7 @@ impl TestEngine {
     ) -> ContainerStatus {
         let begun = Instant::now();
         loop {
-            let found = self.engine.find(service).await.unwrap();
+            let found = self.engine.find_service(service).await.unwrap();
             if let Some(found) = found.filter(&wanted) {
                 return found;
             }

@@ -1,6 +1,7 @@
 //! Postfix sends to the domains of `other_servers.py`, which have MTA-STS, DANE, both or neither.
 
 use super::people::{shell, until};
+use crate::engine::AsService as _;
 use crate::engine::mail_fixture::{Sender, certs, config_folder, household, log, plan, start};
 use crate::engine::{TIMEOUT, TestEngine, name, script};
 use std::net::{IpAddr, SocketAddr};
@@ -36,8 +37,8 @@ async fn serve_beside_others(fixture: &TestEngine) -> IpAddr {
         stop_grace_s: 0,
         ..script("others", "")
     };
-    assert_eq!(fixture.engine.prepare(&others).await, Readiness::Ready);
-    fixture.engine.start(&name("others"), 1).await.unwrap();
+    assert_eq!(fixture.engine.prepare_service(&others).await, Readiness::Ready);
+    fixture.engine.start_service(&name("others"), 1).await.unwrap();
 
     let begun = Instant::now();
     while !shared.join("resolv.conf").exists() {
@@ -52,7 +53,7 @@ async fn serve_beside_others(fixture: &TestEngine) -> IpAddr {
         mount(&shared.join("certs"), "/etc/ssl/certs"),
         mount(&shared.join("resolv.conf"), "/etc/resolv.conf"),
     ]);
-    assert_eq!(fixture.engine.prepare(&mail).await, Readiness::Ready);
+    assert_eq!(fixture.engine.prepare_service(&mail).await, Readiness::Ready);
     start(fixture, 1).await
 }
 

@@ -1,6 +1,7 @@
 //! The web server in a real engine. Programs on the host's side of the bridge stand for the ingress with its apps, and
 //! Caddy's own ACME server for a public authority.
 
+use crate::engine::AsService as _;
 use crate::engine::{TIMEOUT, TestEngine, name, script};
 use futures::StreamExt;
 use std::collections::{BTreeMap, BTreeSet};
@@ -110,8 +111,8 @@ impl WebServer {
 
         let mut plan = resolve(&name("web"), spec, &inputs).unwrap();
         change(&mut plan);
-        assert_eq!(fixture.engine.prepare(&plan).await, Readiness::Ready);
-        let ip = fixture.engine.start(&name("web"), 1).await.unwrap().address.unwrap();
+        assert_eq!(fixture.engine.prepare_service(&plan).await, Readiness::Ready);
+        let ip = fixture.engine.start_service(&name("web"), 1).await.unwrap().address.unwrap();
 
         let roots = fixture.dir.path().join("roots.crt");
         fs::write(&roots, &authority.root.pem).unwrap();
@@ -184,7 +185,7 @@ impl WebServer {
     /// Starts the stopped server. Returns the certificate of its first handshake, which a client that the ingress has
     /// parked would get.
     async fn start_again(&mut self, site: &str) -> Option<SiteCertificate> {
-        self.ip = self.fixture.engine.start(&name("web"), 2).await.unwrap().address.unwrap();
+        self.ip = self.fixture.engine.start_service(&name("web"), 2).await.unwrap().address.unwrap();
         let begun = Instant::now();
         loop {
             match certificate(SocketAddr::new(self.ip, 443), site, TIMEOUT).await {
@@ -225,8 +226,8 @@ impl WebServer {
             ..script("acme", &run)
         };
 
-        assert_eq!(self.fixture.engine.prepare(&plan).await, Readiness::Ready);
-        let ip = self.fixture.engine.start(&name("acme"), 1).await.unwrap().address.unwrap();
+        assert_eq!(self.fixture.engine.prepare_service(&plan).await, Readiness::Ready);
+        let ip = self.fixture.engine.start_service(&name("acme"), 1).await.unwrap().address.unwrap();
 
         let directory = format!("https://{ip}:9443/acme/local/directory");
         let root = folder.join("root.crt");

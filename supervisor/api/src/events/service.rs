@@ -30,6 +30,13 @@ pub(super) fn wording(event: &ServiceEvent) -> Wording {
         ServiceEvent::Removed { service } => {
             Wording::new(format!("{service} was removed; its volumes are kept"))
         }
+        ServiceEvent::FoldersKept { service, volume, folders } => {
+            let folders: Vec<&str> = folders.iter().map(String::as_str).collect();
+            Wording::new(format!(
+                "{service} keeps {} in the volume {volume}, because its image declares a VOLUME there",
+                folders.join(", ")
+            ))
+        }
         ServiceEvent::Switched { service, part, stopped } => {
             let part = part.as_ref().map(|part| format!("/{part}")).unwrap_or_default();
             let verb = if *stopped { "stopped" } else { "started" };

@@ -1,12 +1,13 @@
-//! Translates a path in a part's container into its place in the app's volume, or in that of a shared folder.
+//! Translates a path in a part's container into its place in the app's volume, in that of a shared folder, or in a
+//! volume of a service.
 
 use crate::live_orders::ImageVolumes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 use thermidor_backup::volume_files::{BEFORE, EARLIER};
-use thermidor_model::ServiceName;
 use thermidor_model::spec::sharing::FOLDER_CONTENT;
-use thermidor_model::spec::{AppSpec, MountSource, PartName};
+use thermidor_model::spec::{AppSpec, MountSource, MountSpec, PartName};
+use thermidor_model::{ServiceName, VolumeName};
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ContainerPathError {
@@ -46,6 +47,8 @@ pub(super) fn joined(folder: &Path, below: &Path) -> PathBuf {
 pub struct PartView {
     /// The shared folder that owns the volume, or `None` for the app's own volume.
     pub shared_folder: Option<ServiceName>,
+    /// The volume, if it is one of a service.
+    pub volume: Option<VolumeName>,
     /// The place in the volume of each mount point in the container, or `None` for a mount outside the volume.
     mounts: BTreeMap<PathBuf, Option<PathBuf>>,
     /// The files of the volume that any part mounts singly.
@@ -90,6 +93,23 @@ impl PartView {
         fullest.ok_or_else(|| ContainerPathError::Outside { path: path.to_owned(), mounted })
     }
 
+    /// The view of a service with these mounts. It shows the volume that has this [`rooted`] path.
+    pub fn of_service(mounts: &[MountSpec], path: &Path) -> Result<Self, ContainerPathError> {
+        let all: BTreeMap<PathBuf, &MountSpec> =
+            mounts.iter().map(|mount| (rooted(&mount.path), mount)).collect();
+        let reachable: BTreeSet<PathBuf> = all.keys().cloned().collect();
+        let Some(innermost) = path.ancestors().find_map(|point| all.get(point)) else {
+            return Err(ContainerPathError::Outside { path: path.to_owned(), mounted: reachable });
+        };
+
+        let volume = innermost.volume.clone();
+        let place = |mount: &MountSpec| {
+            (mount.volume == volume).then(|| PathBuf::from(mount.subpath.as_deref().unwrap_or_default()))
+        };
+        let mounts = all.into_iter().map(|(point, mount)| (point, place(mount))).collect();
+        Ok(Self { volume: Some(volume), mounts, reachable, ..Self::default() })
+    }
+
     fn of(app: &AppSpec, images: &ImageVolumes, name: &PartName, wanted: &Path) -> Self {
         let part = &app.parts[name];
         let of_image = images.get(name).into_iter().flatten().map(|(path, at)| (path, None, Some(at)));
@@ -105,6 +125,7 @@ impl PartView {
         let shared = wanted.ancestors().find_map(|point| all.get(point)).and_then(|(folder, _)| *folder);
         Self {
             shared_folder: shared.cloned(),
+            volume: None,
             reachable: all
                 .iter()
                 .filter(|(_, (_, at))| at.is_some())

@@ -68,7 +68,10 @@ pub fn handle_order(
             LiveResponse::Done
         }
         LiveOrder::Entry(path) => LiveResponse::Entry(entry(root, path.as_path())?),
-        LiveOrder::List { path, from } => list(&root.existing_folder(path.as_path())?, from)?,
+        LiveOrder::List { path, from } => {
+            let is_root = path.as_path().as_os_str().is_empty();
+            list(&root.existing_folder(path.as_path())?, from, is_root)?
+        }
         LiveOrder::Read(pieces) => {
             let total = pieces.iter().fold(0, |sum, piece| piece.length.saturating_add(sum));
             ensure!(total <= BYTES_MAX, "{total} bytes are too many for one answer");
@@ -105,6 +108,21 @@ pub fn handle_order(
             LiveResponse::Done
         }
     })
+}
+
+/// Removes the folders of uploads while none is under way. A service sees the root of its volume, and some programs
+/// refuse a folder with entries that they don't know.
+pub fn remove_idle_uploads(root: &OpenFolder) -> io::Result<()> {
+    let Some(records) = root.folder(APP_RECORDS)? else { return Ok(()) };
+    for folder in [records.entry(UPLOADS), root.entry(APP_RECORDS)] {
+        match fs::remove_dir(folder) {
+            Err(e) if !matches!(e.kind(), ErrorKind::NotFound | ErrorKind::DirectoryNotEmpty) => {
+                return Err(e);
+            }
+            _ => {}
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn uploads() -> PathBuf {
@@ -156,8 +174,9 @@ fn entry(folder: &OpenFolder, path: &Path) -> io::Result<Option<ListedEntry>> {
     Ok(Some(ListedEntry { name, kind, attributes: FileAttributes::plain(&about) }))
 }
 
-/// Lists a folder from the file system's own position, so that a large folder is read only once.
-fn list(folder: &OpenFolder, from: u64) -> io::Result<LiveResponse> {
+/// Lists a folder from the file system's own position, so that a large folder is read only once. At the root of a
+/// volume, which a service mounts, the folders of Thermidor and of the file system are left out.
+fn list(folder: &OpenFolder, from: u64, is_root: bool) -> io::Result<LiveResponse> {
     rustix::fs::seek(folder.as_file(), SeekFrom::Start(from))?;
     let mut buffer = [MaybeUninit::uninit(); 8192];
     let mut names = RawDir::new(folder.as_file(), &mut buffer);
@@ -165,7 +184,8 @@ fn list(folder: &OpenFolder, from: u64) -> io::Result<LiveResponse> {
     let mut entries = Vec::new();
     while let Some(dir_entry) = names.next().transpose()? {
         let name = dir_entry.file_name().to_bytes();
-        if !matches!(name, b"." | b"..") {
+        let is_foreign = is_root && (name.starts_with(APP_RECORDS.as_bytes()) || name == b"lost+found");
+        if !matches!(name, b"." | b"..") && !is_foreign {
             entries.extend(entry(folder, Path::new(OsStr::from_bytes(name)))?);
         }
         if entries.len() == ENTRIES_MAX {

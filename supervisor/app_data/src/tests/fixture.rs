@@ -88,7 +88,8 @@ impl Destination for TestLine {
             return Err(broken());
         }
 
-        let message = CopyRequest { app: "wiki".parse().unwrap(), session: 1, order }.encode(bytes)?;
+        let message =
+            CopyRequest { app: "wiki".parse().unwrap(), volume: None, session: 1, order }.encode(bytes)?;
         let (request, from) = CopyRequest::decode(&message)?;
         self.written_bytes += bytes.len();
         let response = match request.order {

@@ -102,11 +102,14 @@ async fn move_covers(shared: &SharedObserved, service: &ServiceName, all: &[Plac
 /// parts mount only folders below the volume's root.
 fn first_process(shared: &SharedObserved, service: &ServiceName) -> anyhow::Result<Option<u32>> {
     let found = shared.lock();
-    if found.container(service).is_some_and(|seen| !seen.status.parts.is_empty()) {
+    if found.container(service).is_some_and(|seen| seen.status.is_app()) {
         return Ok(None);
     }
 
-    let pid = found.container(service).filter(|seen| seen.status.running).and_then(|seen| seen.status.pid);
+    let pid = found
+        .container(service)
+        .filter(|seen| seen.status.running)
+        .and_then(|seen| seen.status.main().pid.or(seen.status.pid));
     match found.engine_error() {
         Some(reason) if pid.is_none() => anyhow::bail!("can't tell whether its container runs: {reason}"),
         _ => Ok(pid),

@@ -13,7 +13,8 @@ use thermidor_api::backups::FoundBackup;
 use thermidor_backup::restic::Snapshot;
 use thermidor_backup::vault::BlobName;
 use thermidor_model::restore::{RestoreOptions, RestoreStage};
-use thermidor_model::{Problem, ProblemCode, ServiceName, State};
+use thermidor_model::spec::FORMER_CONTENTS;
+use thermidor_model::{Problem, ProblemCode, ServiceName, State, VolumeName};
 
 /// How long a command waits to learn which backup is used. The restore itself has no such limit.
 const PREVIEW_TIMEOUT: Duration = Duration::from_secs(45);
@@ -144,6 +145,9 @@ impl Restores {
                 paths.push((volume, path));
             }
         }
+        if options.path.is_none() && waits_since.is_none() {
+            ensure_files_are_seen(state, service, &offer, &paths)?;
+        }
         if !paths.is_empty() {
             self.ensure_databases_stay_whole(state, service, options, &offer, &trees).await?;
             return Ok(RestorePlan { offer, trees, paths });
@@ -160,6 +164,30 @@ impl Restores {
              `thermidor restore {service} --from {vault} --snapshot {id} --to FOLDER`"
         )
     }
+}
+
+/// Fails if a backup has a folder only in the service's unnamed volume, while another volume is mounted there by now. The
+/// service would go on with its present files.
+fn ensure_files_are_seen(
+    state: &State,
+    service: &ServiceName,
+    offer: &SnapshotOffer,
+    in_backup: &[(String, String)],
+) -> anyhow::Result<()> {
+    let Some(spec) = state.declared_service(service) else { return Ok(()) };
+    let is_in_backup = |volume: &VolumeName| in_backup.iter().any(|(name, _)| name == volume.as_str());
+    let former = spec.volumes.iter().filter(|mount| mount.is_unnamed && is_in_backup(&mount.volume));
+    let mut successors = former.filter_map(|mount| spec.mount_at(mount.path.strip_prefix(FORMER_CONTENTS)?));
+    let Some(missing) = successors.find(|mount| !is_in_backup(&mount.volume)) else { return Ok(()) };
+
+    let id = short_id(&offer.snapshot);
+    anyhow::bail!(
+        "{}'s backup {id} is from before {service} had the volume {} at {}: take that mount out of home.yaml, apply, \
+         and restore again",
+        offer.vault,
+        missing.volume,
+        missing.path
+    )
 }
 
 /// The snapshots that may have what was deleted since a time: the last complete one before it, and all later ones.

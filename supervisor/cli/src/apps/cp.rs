@@ -1,4 +1,4 @@
-//! `thermidor cp`: copies files between this machine and an app's volume, wherever that is.
+//! `thermidor cp`: copies files between this machine and a volume of an app or a service, wherever that is.
 
 use crate::apps::container_path::{container_path_error, part_view};
 use crate::apps::data_copy::CopyConnection;
@@ -13,21 +13,20 @@ use std::time::Duration;
 use thermidor_api::format::bytes;
 use thermidor_api::status::{HomeStatus, LARGE_WRITE_BYTES};
 use thermidor_api::{CommandError, client, request};
-use thermidor_app_data::live::container_paths::rooted;
+use thermidor_app_data::live::container_paths::{PartView, rooted};
 use thermidor_app_data::live::copy_in::{CopyEnds, CopyTally, Outgoing, QUIET_S};
 use thermidor_app_data::live::copy_out::{NothingThere, fetch};
 use thermidor_app_data::live::database_copy::DatabaseRefusal;
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
-use thermidor_model::spec::AppSpec;
-use thermidor_model::{ServiceName, State};
+use thermidor_model::{ServiceName, State, VolumeName};
 
 /// How long the command waits for the app's volume, which may be away during a failover.
 const VOLUME_TIMEOUT: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Args)]
 pub struct CpArgs {
-    /// A path on this machine, or APP:PATH or APP/PART:PATH with a path in the container. FOLDER/. means its contents.
+    /// A path on this machine, or SERVICE:PATH, APP:PATH or APP/PART:PATH with a path in the container. FOLDER/. means its contents.
     source: PathBuf,
     /// The same for the other side.
     destination: PathBuf,
@@ -81,28 +80,41 @@ fn app_side(args: &CpArgs) -> Result<(AppPath<'_>, bool), CommandError> {
     }
 }
 
-fn declared_app<'a>(state: &'a State, name: &ServiceName) -> Result<&'a AppSpec, CommandError> {
-    match state.declared_app(name) {
-        Some(app) => Ok(app),
-        None if state.services.contains_key(name) => {
-            Err(refused(format!("{name} is a service, and `cp` is for apps"))
-                .with_hint(format!("run `tar` or `cat` with `thermidor exec {name}`")))
+/// Returns what the container sees of the volume that has the path.
+fn view_of(
+    paths: &Paths,
+    state: &State,
+    name: &ServiceName,
+    side: &AppPath<'_>,
+) -> Result<PartView, CommandError> {
+    let spec = state.declared_service(name).ok_or_else(|| state.unknown_service(name))?;
+    let path = rooted(side.path);
+    let view = match (&spec.app, side.part) {
+        (Some(app), part) => part_view(paths, name, app, part, &path),
+        (None, None) => PartView::of_service(&spec.volumes, &path),
+        (None, Some(_)) => {
+            return Err(refused(format!("{name} has no parts")).with_hint(format!("write {name}:PATH")));
         }
-        None => Err(state.unknown_service(name).into()),
-    }
+    };
+    view.map_err(|e| container_path_error(e, name, &format!("{name}/PART:PATH")))
 }
 
 pub fn main(paths: &Paths, args: &CpArgs) -> Result<(), CommandError> {
     let (side, is_inward) = app_side(args)?;
     let name = ServiceName::new(side.app)?;
     let state: State = client::call(paths, request::State)?;
-    let view = part_view(paths, &name, declared_app(&state, &name)?, side.part, &rooted(side.path))
-        .map_err(|e| container_path_error(e, &name, &format!("{name}/PART:PATH")))?;
+    let view = view_of(paths, &state, &name, &side)?;
     let view = match args.set_aside {
         Some(set) => view.set_aside(set),
         None => view,
     };
     let name = view.shared_folder.clone().unwrap_or(name);
+
+    let connect = |bytes: u64| {
+        let mut connection = CopyConnection::waiting(paths, &name, bytes, VOLUME_TIMEOUT);
+        connection.volume.clone_from(&view.volume);
+        connection
+    };
 
     let explain = |e: anyhow::Error| {
         let hint = e.downcast_ref().map(|refusal| database_hint(refusal, &name));
@@ -115,7 +127,7 @@ pub fn main(paths: &Paths, args: &CpArgs) -> Result<(), CommandError> {
 
     if !is_inward {
         let ends = CopyEnds { from: side.path, to: &args.destination, keeps_owners: args.archive };
-        let mut connection = CopyConnection::waiting(paths, &name, 0, VOLUME_TIMEOUT);
+        let mut connection = connect(0);
         let fetched = fetch(&mut connection, &view, &ends, caller()).map_err(|e| match args.set_aside {
             Some(set) if e.is::<NothingThere>() => {
                 CommandError::new(format!("{name} has set nothing aside at {} in set {set}", side.path.display()))
@@ -142,10 +154,11 @@ pub fn main(paths: &Paths, args: &CpArgs) -> Result<(), CommandError> {
 
     if outgoing.bytes >= LARGE_WRITE_BYTES {
         let home: HomeStatus = client::call(paths, request::Status)?;
-        home.check_replica_disks(&[(name.as_str(), outgoing.bytes)]).map_err(|e| explain(e.into()))?;
+        let volume = view.volume.as_ref().map_or(name.as_str(), VolumeName::as_str);
+        home.check_replica_disks(&[(volume, outgoing.bytes)]).map_err(|e| explain(e.into()))?;
     }
 
-    let mut connection = CopyConnection::waiting(paths, &name, outgoing.bytes, VOLUME_TIMEOUT);
+    let mut connection = connect(outgoing.bytes);
     let sent = outgoing.send(
         &mut connection,
         &view,

@@ -17,8 +17,8 @@ use thermidor_app_data::protocol::{CopyOrder, CopyRequest, CopyResponse, MESSAGE
 use thermidor_app_data::sender::{CopyInterrupted, Destination};
 use thermidor_host::clock::unix_ms;
 use thermidor_host::paths::Paths;
-use thermidor_model::ServiceName;
 use thermidor_model::spec::AppSpec;
+use thermidor_model::{ServiceName, VolumeName};
 
 /// How long a copy waits for the app's radiator, which downloads the images first.
 pub const COPY_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -38,6 +38,8 @@ pub fn print_notice(text: &str) {
 pub struct CopyConnection<'a> {
     paths: &'a Paths,
     app: &'a ServiceName,
+    /// The volume of a service that the copy is about.
+    pub volume: Option<VolumeName>,
     stream: Option<UnixStream>,
     session: u64,
     /// How long interruptions may go on before the copy fails.
@@ -62,6 +64,7 @@ impl<'a> CopyConnection<'a> {
         Self {
             paths,
             app,
+            volume: None,
             stream: None,
             session: 0,
             timeout,
@@ -145,7 +148,9 @@ impl Destination for CopyConnection<'_> {
             self.began = Instant::now();
         }
 
-        let request = CopyRequest { app: self.app.clone(), session: self.session, order }.encode(bytes)?;
+        let request =
+            CopyRequest { app: self.app.clone(), volume: self.volume.clone(), session: self.session, order }
+                .encode(bytes)?;
         ensure!(request.len() <= MESSAGE_MAX, "a file has too many extended attributes to be copied");
         let response = self
             .exchange(&request)

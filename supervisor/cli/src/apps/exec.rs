@@ -29,7 +29,7 @@ pub struct ExecArgs {
 
 #[derive(Debug, Args)]
 pub struct OneOffArgs {
-    /// The part; the app's name is enough if it has only one.
+    /// A service, or a part of an app; the app's name is enough if it has only one.
     #[arg(value_name = "APP/PART")]
     target: Option<String>,
     #[command(flatten)]
@@ -104,9 +104,10 @@ pub fn one_off(paths: &Paths, args: &OneOffArgs) -> Result<(), CommandError> {
     let command = UserCommand { entrypoint: args.entrypoint.clone(), ..args.options.command(&args.words)? };
     let state: State = client::call(paths, request::State)?;
     let (service, part) = find_part(&state, args.target.as_deref().unwrap_or_default(), "run")?;
-    if part.is_none() {
+    // The entrypoint of a recipe would start a second server on the same files.
+    if state.declared_service(&service).is_some_and(|spec| spec.recipe.is_some()) {
         let hint = format!("run `thermidor exec {service} -- COMMAND`");
-        return Err(refused(format!("{service} is a service, not an app")).with_hint(hint));
+        return Err(refused(format!("{service} is a recipe, which runs only one container")).with_hint(hint));
     }
 
     let place = CommandPlace::OneOff { with_dependencies: !args.no_deps };
@@ -152,6 +153,11 @@ pub fn main(paths: &Paths, args: &ExecArgs) -> Result<(), CommandError> {
         let hint = match part {
             Some(part) if state.overrides.stopped.contains(&service) => {
                 format!("`thermidor run {service}/{part} COMMAND` works for a stopped app")
+            }
+            None if state.overrides.stopped.contains(&service)
+                && state.declared_service(&service).is_some_and(|spec| spec.recipe.is_none()) =>
+            {
+                format!("`thermidor run {service} COMMAND` works for a stopped service")
             }
             _ => format!("see `thermidor explain {service}`"),
         };

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use thermidor_api::CommandError;
 use thermidor_api::export::{ExportPlan, ExportResponse, ExportSource};
 use thermidor_api::sources::SOURCES_MAX_BYTES;
-use thermidor_model::failure::Failure;
 use thermidor_model::name::HomeName;
 use thermidor_model::restore::RestoreStage;
 use thermidor_model::spec::{
@@ -197,13 +196,13 @@ impl ContainerSpecs {
     }
 
     fn planned_app(&self, name: &ServiceName, spec: &ServiceSpec) -> anyhow::Result<AppSpec> {
+        let plan = self.plan_of(name)?;
         let Some(app) = &spec.app else {
-            let container = planned(&self.plans(), name)?;
+            let container = plan.service_container().context("it has just become an app")?.clone();
             let part = with_runtime_settings(service_as_part(spec, &container), container);
             return Ok(AppSpec { parts: [(name.to_string(), part)].into(), ..AppSpec::default() });
         };
 
-        let plan = planned(&self.app_plans(), name)?;
         let mut project = AppSpec { contents: BTreeMap::new(), ..AppSpec::clone(app) };
         for (all, plans) in [(&mut project.parts, plan.parts), (&mut project.on_demand, plan.on_demand)] {
             for (part_name, mut part) in plans {
@@ -248,13 +247,6 @@ fn still_ending_on(state: &State, name: &ServiceName) -> Option<String> {
     let active = state.active_radiator(name)?;
     let is_declared = state.declared_service(name).is_some();
     (!is_declared || state.overrides.stopped.contains(name)).then(|| state.name_of(active))
-}
-
-fn planned<T: Clone>(
-    plans: &BTreeMap<ServiceName, Result<T, Failure>>,
-    name: &ServiceName,
-) -> anyhow::Result<T> {
-    plans.get(name).context("it has just been removed")?.clone().map_err(anyhow::Error::new)
 }
 
 fn pinned(image: &ImageSource) -> String {

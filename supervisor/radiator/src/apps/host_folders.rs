@@ -129,7 +129,7 @@ async fn inspect_folders(
 
 /// Containers of an earlier declaration may not mount the folder.
 fn runs_as_declared(containers: &Containers, app: &ServiceName) -> bool {
-    let plans = containers.specs.app_plans();
+    let plans = containers.specs.plans();
     let Some(Ok(plan)) = plans.get(app) else { return false };
     let hash = plan.hash();
     let observed = containers.shared.lock();

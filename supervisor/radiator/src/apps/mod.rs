@@ -2,7 +2,6 @@
 
 pub mod app_files;
 pub mod app_holds;
-pub(crate) mod app_steps;
 pub mod container_names;
 pub mod export;
 pub mod host_folders;

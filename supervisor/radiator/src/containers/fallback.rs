@@ -2,6 +2,7 @@
 
 use super::Containers;
 use crate::command_support::record_event;
+use crate::container_specs::service_containers;
 use crate::images::image_trial::{ImageTrial, TrialFinding};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -66,8 +67,8 @@ impl Worker for ImageFallback {
 
         let mut problems = Vec::new();
         self.has_active_trial = false;
-        for (service, plan) in plans.iter() {
-            let Ok(plan) = plan else { continue };
+        for plan in service_containers(&plans) {
+            let service = &plan.service;
             let Some(trial) = containers.trial_of(plan) else { continue };
             if state.is_active_on(service, containers.node.id()) {
                 self.has_active_trial = true;
@@ -214,7 +215,7 @@ impl Containers {
         let hash = plan.hash();
         let now = Instant::now();
         let mut observed = self.shared.lock();
-        let found = &observed.container(service)?.status;
+        let found = observed.container(service)?.status.main();
         if observed.is_engine_down() || found.plan_hash != hash || found.image_version != version {
             return None;
         }

@@ -28,8 +28,7 @@ const RECORD_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A service's container, or those of an app, if they have ever started.
 fn started_containers(found: &ContainerStatus) -> Vec<&ContainerStatus> {
-    let all = if found.parts.is_empty() { vec![found] } else { found.parts.values().collect() };
-    all.into_iter().filter(|container| container.started_at.is_some()).collect()
+    found.parts.values().filter(|container| container.started_at.is_some()).collect()
 }
 
 fn listed_containers(containers: &Containers) -> Vec<ContainerStatus> {

@@ -1,17 +1,15 @@
 //! Lists the engine's containers, and compares each with its plan.
 
-use super::planned::{Planned, readiness_without_plan};
 use super::{Containers, network_holders};
-use crate::container_specs::{AppPlans, ContainerPlans};
+use crate::container_specs::{Plans, readiness_without_plan};
 use crate::observed::{ListingFindings, ObservedContainer};
 use crate::shared_listing::ListingEnd;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::time::Instant;
 use thermidor_model::spec::PartName;
 use thermidor_model::telemetry::Readiness;
 use thermidor_model::{ServiceName, State};
-use thermidor_services::docker::{ContainerStatus, EngineError};
+use thermidor_services::docker::{AppPlan, ContainerStatus, EngineError};
 use tracing::debug;
 
 /// How the listed containers compare with their plans.
@@ -36,7 +34,7 @@ impl Containers {
 
     async fn list(&self) -> ListingEnd {
         let revision = self.node.state().borrow().declared.as_ref().map_or(0, |declared| declared.revision);
-        let plans = self.specs.all_plans();
+        let plans = self.specs.plans();
         let requested_at = Instant::now();
         let listed = match self.engine.list().await {
             Ok(listed) => listed,
@@ -59,7 +57,7 @@ impl Containers {
         let mut seen: BTreeMap<ServiceName, ObservedContainer> = listed
             .into_iter()
             .map(|status| {
-                let current = match Planned::of(&plans, &status.service) {
+                let current = match plans.get(&status.service) {
                     Some(Ok(_)) => current.contains(&status.service),
                     // The container cannot be configured (a secret is missing): that must not stop one that runs.
                     Some(Err(_)) => status.running,
@@ -74,7 +72,7 @@ impl Containers {
         observed.keep_later_starts(&mut seen, requested_at);
         observed.keep_early_ends(&mut seen);
         for (service, container) in &seen {
-            let readiness = match Planned::of(&plans, service) {
+            let readiness = match plans.get(service) {
                 Some(Err(failure)) => readiness_without_plan(failure),
                 _ if container.is_current || stand_ins.contains(service) => Readiness::Ready,
                 _ => continue,
@@ -107,7 +105,7 @@ impl Containers {
     async fn compare_with_plans(
         &self,
         state: &State,
-        plans: &(Arc<ContainerPlans>, Arc<AppPlans>),
+        plans: &Plans,
         listed: &[ContainerStatus],
     ) -> Comparison {
         let mut awaiting = BTreeSet::new();
@@ -116,9 +114,9 @@ impl Containers {
         let mut lacking = BTreeMap::new();
         let mut to_replace = BTreeMap::new();
         for found in listed {
-            let Some(Ok(plan)) = Planned::of(plans, &found.service) else { continue };
-            let mut is_current = plan.is_current(&self.engine, found).await;
-            if !is_current && let Some(parts) = plan.parts_to_replace(&self.engine, found).await {
+            let Some(Ok(plan)) = plans.get(&found.service) else { continue };
+            let mut is_current = self.engine.is_current(found, plan).await;
+            if !is_current && let Some(parts) = self.parts_to_replace(found, plan).await {
                 to_replace.insert(found.service.clone(), parts);
                 is_current = true;
             }
@@ -126,7 +124,7 @@ impl Containers {
             let stands_in = !is_current && self.may_stand_in(state, plan, found).await;
             if !is_current && (found.running || stands_in) {
                 // What runs is not stopped for an image of which the engine says nothing.
-                if !plan.has_images(&self.engine).await.is_ok_and(|is_present| is_present) {
+                if !self.engine.has_images(plan).await.is_ok_and(|is_present| is_present) {
                     awaiting.insert(found.service.clone());
                     if stands_in {
                         stand_ins.insert(found.service.clone());
@@ -134,12 +132,12 @@ impl Containers {
                     is_current = stands_in && !found.running;
                 } else {
                     // The image may have arrived between the two queries, and be the one that runs.
-                    is_current = plan.is_current(&self.engine, found).await;
+                    is_current = self.engine.is_current(found, plan).await;
                 }
             }
 
             if found.running
-                && let Some(lack) = plan.lack(&self.engine).await
+                && let Some(lack) = self.lack(plan).await
             {
                 lacking.insert(found.service.clone(), Readiness::Failed(lack));
             }
@@ -151,9 +149,20 @@ impl Containers {
         Comparison { awaiting, current, stand_ins, lacking, to_replace }
     }
 
+    /// The parts whose replacement makes a running app current, or `None` if all of it has to start again.
+    async fn parts_to_replace(&self, found: &ContainerStatus, plan: &AppPlan) -> Option<BTreeSet<PartName>> {
+        if !found.running || !found.is_app() {
+            return None;
+        }
+
+        let parts = self.engine.parts_to_replace(found, plan).await;
+        let parts = parts.inspect_err(|e| debug!(service = %found.service, "all its parts start again: {e}"));
+        parts.ok().filter(|parts| !parts.is_empty())
+    }
+
     async fn image_identities(&self, listed: &[ContainerStatus]) -> BTreeMap<String, String> {
         let mut identities = BTreeMap::new();
-        for found in listed.iter().filter(|found| found.parts.is_empty()) {
+        for found in listed.iter().filter(|found| !found.is_app()).map(ContainerStatus::main) {
             match self.engine.image_identity(&found.image).await {
                 Ok(identity) => identities.extend(identity.map(|identity| (found.image.clone(), identity))),
                 Err(e) => debug!(service = %found.service, "only the id of its image is compared: {e}"),

@@ -1,14 +1,12 @@
 //! Has the engine keep the networks of this radiator's standbys ready.
 
-use super::planned::Planned;
 use super::{Containers, STANDBY_POLL_INTERVAL};
-use crate::container_specs::{AppPlans, ContainerPlans};
-use std::sync::Arc;
+use crate::container_specs::{Plans, service_containers};
 use std::time::Duration;
 use thermidor_host::slowness;
 use thermidor_host::ticks::tick;
 use thermidor_model::{ServiceName, State};
-use thermidor_services::docker::EngineError;
+use thermidor_services::docker::{AppPlan, EngineError};
 use thermidor_worker::{Stopped, Worker};
 use tokio::sync::watch;
 use tracing::debug;
@@ -20,10 +18,10 @@ const CHANGE_DELAY: Duration = Duration::from_secs(5);
 const SERVICES_MAX: usize = 8;
 
 /// The services that may have holders.
-pub(super) fn chosen(state: &State, plans: &(Arc<ContainerPlans>, Arc<AppPlans>)) -> Vec<ServiceName> {
+pub(super) fn chosen(state: &State, plans: &Plans) -> Vec<ServiceName> {
     first_among(state, |name| {
         // A service keeps its place while it can't be planned.
-        Planned::of(plans, name).is_some_and(|plan| plan.map_or(true, Planned::wants_holder))
+        plans.get(name).is_some_and(|plan| plan.as_ref().map_or(true, AppPlan::wants_holder))
     })
 }
 
@@ -99,11 +97,8 @@ async fn maintain_holders(containers: &Containers) -> Result<(), EngineError> {
         state.active_radiator(service).is_some_and(|node| node != containers.node.id())
     };
     let plans = containers.specs.plans();
-    for (service, plan) in plans.iter() {
-        if let Ok(plan) = plan
-            && is_standby(service)
-            && !containers.has_stand_in(service)
-        {
+    for plan in service_containers(&plans) {
+        if is_standby(&plan.service) && !containers.has_stand_in(&plan.service) {
             containers.engine.outdate_for_holder(plan).await?;
         }
     }

@@ -1,11 +1,13 @@
 //! Prepares a service's containers, and records whether the service is ready to start.
 
-use super::planned::{Planned, readiness_without_plan};
 use super::{Containers, POLL_INTERVAL, network_holders};
+use crate::container_specs::readiness_without_plan;
 use anyhow::bail;
 use std::time::{Duration, Instant};
 use thermidor_model::ServiceName;
+use thermidor_model::failure::Failure;
 use thermidor_model::telemetry::Readiness;
+use thermidor_services::docker::{AppPlan, EngineError};
 
 /// How long after a failure the image is requested again.
 const IMAGE_RETRY_DELAY: Duration = Duration::from_secs(10);
@@ -13,55 +15,33 @@ const IMAGE_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// How soon the engine is asked again when it did not answer or was busy.
 const ENGINE_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-impl Planned<'_> {
-    async fn prepare(self, containers: &Containers) -> Readiness {
-        let Containers { engine, shared, .. } = containers;
-        match self {
-            Self::Service(plan) => match containers.remember_previous_image(plan).await {
-                Ok(()) => engine.prepare_locked(plan, || shared.lock_start(&plan.service)).await,
-                Err(e) if e.is_temporary() => Readiness::Preparing(e.to_string()),
-                Err(e) => Readiness::Failed(e.failure()),
-            },
-            Self::App(plan) => {
-                let lock_volumes = async {
-                    let mut held = vec![shared.lock_start(&plan.service).await];
-                    for folder in plan.shared_folders() {
-                        held.push(shared.lock_start(folder).await);
-                    }
-                    held
-                };
-                engine.prepare_app_locked(plan, lock_volumes).await
-            }
-        }
-    }
-}
-
 impl Containers {
     /// Gets the image and creates the container.
     pub async fn prepare(&self, service: &ServiceName) -> anyhow::Result<()> {
         let began = Instant::now();
         let mut state = self.node.state();
         state.mark_unchanged();
-        let plans = self.specs.all_plans();
+        let plans = self.specs.plans();
         self.engine.allow_network_holders(network_holders::chosen(&state.borrow(), &plans));
 
-        let readiness = match Planned::of(&plans, service) {
+        let readiness = match plans.get(service) {
             Some(Ok(plan)) => {
                 // This is not an error of this radiator: the leader reports it if no radiator has what the app needs.
-                if let Some(lack) = plan.lack(&self.engine).await {
+                if let Some(lack) = self.lack(plan).await {
                     self.shared.record_readiness(service, Readiness::Failed(lack));
                     tokio::time::sleep(POLL_INTERVAL).await;
                     return Ok(());
                 }
 
-                let image = plan.images();
+                let image: String =
+                    plan.parts.values().map(|part| part.container.image.reference() + " ").collect();
                 // An older container may start meanwhile.
                 let is_current = self.shared.lock().container(service).is_some_and(|seen| seen.is_current);
                 if !is_current && !self.has_stand_in(service) {
                     let meanwhile = self.shared.lock().begin_preparation(service, &image);
                     self.shared.record_readiness(service, meanwhile);
                 }
-                let readiness = plan.prepare(self).await;
+                let readiness = self.prepare_planned(plan).await;
                 self.shared.lock().end_preparation(service, &image, &readiness);
                 readiness
             }
@@ -92,6 +72,38 @@ impl Containers {
             bail!(failure);
         }
         Ok(())
+    }
+
+    async fn prepare_planned(&self, plan: &AppPlan) -> Readiness {
+        if let Some(container) = plan.service_container() {
+            let obstacle = async {
+                self.remember_previous_image(container).await?;
+                self.await_unnamed_volume(container).await
+            };
+            match obstacle.await {
+                Ok(None) => {}
+                Ok(Some(readiness)) => return readiness,
+                Err(e) if e.is_temporary() => return Readiness::Preparing(e.to_string()),
+                Err(e) => return Readiness::Failed(e.failure()),
+            }
+        }
+
+        let lock_volumes = async {
+            let mut held = vec![self.shared.lock_start(&plan.service).await];
+            for folder in plan.shared_folders() {
+                held.push(self.shared.lock_start(folder).await);
+            }
+            held
+        };
+        self.engine.prepare_locked(plan, lock_volumes).await
+    }
+
+    /// Which devices or paths of an app this radiator lacks. Other errors show when it is prepared.
+    pub(super) async fn lack(&self, plan: &AppPlan) -> Option<Failure> {
+        match self.engine.check_needs(plan).await {
+            Err(lack @ EngineError::Lacks(_)) => Some(lack.failure()),
+            _ => None,
+        }
     }
 
     pub(super) fn has_stand_in(&self, service: &ServiceName) -> bool {

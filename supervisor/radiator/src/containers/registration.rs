@@ -8,7 +8,7 @@ use thermidor_fence::lease_page::Standing;
 use thermidor_host::clock::boottime_ns;
 use thermidor_host::slowness;
 use thermidor_machine::guard::FenceRegistry;
-use thermidor_model::{ServiceName, State};
+use thermidor_model::ServiceName;
 use thermidor_services::docker::{ContainerStatus, cgroup_of};
 use tracing::{info, warn};
 
@@ -30,7 +30,7 @@ impl Containers {
     }
 
     /// Registers the running container's control group with the guard: what to kill when the lease of this epoch ends.
-    pub async fn register_cgroup(&self, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
+    async fn register_cgroup(&self, service: &ServiceName, epoch: u64) -> anyhow::Result<()> {
         let pid = {
             let observed = self.shared.lock();
             let container = observed.container(service).map(|seen| &seen.status);
@@ -74,24 +74,18 @@ impl Containers {
         ended.await?
     }
 
-    /// Whether what runs here under that name is an app. home.yaml may say otherwise by now.
-    pub fn runs_as_app(&self, service: &ServiceName) -> bool {
-        let state = self.node.state().borrow();
-        self.shared.lock().container(service).is_some_and(|seen| is_app(&state, &seen.status))
-    }
-
     /// Whether a container or an app still runs, or may. The kernel knows that while the engine is away.
-    pub(super) fn is_alive(&self, state: &State, found: &ContainerStatus) -> bool {
+    pub(super) fn is_alive(&self, found: &ContainerStatus) -> bool {
         let group = |pid: u32| std::fs::read_to_string(format!("/proc/{pid}/cgroup"));
         let mut pids = found.pid.into_iter().chain(found.parts.values().filter_map(|part| part.pid));
         if pids.any(|pid| group(pid).is_ok_and(|path| path.contains(&found.id))) {
             return true;
         }
 
-        if !is_app(state, found) {
+        // Only a single container has an image. The whole may have parts that were never listed.
+        if !found.image.is_empty() {
             return false;
         }
-        // An app may have parts that were never listed.
         let Ok(registry) = FenceRegistry::read(&self.paths.run) else { return true };
         registry.services.get(&found.service).is_some_and(|known| !known.place.is_empty().unwrap_or(false))
     }
@@ -123,9 +117,4 @@ impl Containers {
         };
         active.map(|(service, _)| (service.clone(), container(service))).collect()
     }
-}
-
-/// Whether this is an app as a whole. What is known only from the guard has neither parts nor an image.
-fn is_app(state: &State, found: &ContainerStatus) -> bool {
-    !found.parts.is_empty() || (found.image.is_empty() && state.declared_app(&found.service).is_some())
 }

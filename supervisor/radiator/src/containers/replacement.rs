@@ -1,19 +1,13 @@
 //! Whether a service may start with its old container while its new image is missing.
 
 use super::Containers;
-use super::planned::Planned;
 use thermidor_model::spec::RecipeSpec;
 use thermidor_model::{NodeId, State};
-use thermidor_services::docker::{ContainerStatus, ImageSource};
+use thermidor_services::docker::{AppPlan, ContainerStatus, ImageSource};
 
 impl Containers {
     /// Whether a container may start in place of the planned one, while the planned image is not available.
-    pub(super) async fn may_stand_in(
-        &self,
-        state: &State,
-        plan: Planned<'_>,
-        found: &ContainerStatus,
-    ) -> bool {
+    pub(super) async fn may_stand_in(&self, state: &State, plan: &AppPlan, found: &ContainerStatus) -> bool {
         let recipe = state.declared_service(&found.service).and_then(|spec| spec.recipe.as_ref());
         // Such an image is only Debian with our own files, and each version of it reads the data of the others.
         let is_own = matches!(
@@ -32,7 +26,7 @@ impl Containers {
         if !is_own {
             return false;
         }
-        let Planned::Service(plan) = plan else { return false };
+        let Some(plan) = plan.service_container() else { return false };
         if !matches!(plan.image, ImageSource::Build { .. }) {
             return false;
         }

@@ -55,9 +55,8 @@ fn tie(observed: &Observed, state: &State, node: NodeId, found: &ContainerStatus
     state.declared_service(service).filter(|spec| spec.recipe.is_none())?;
     let rules = state.layer_rules(service, node);
 
-    let mut own_volumes = found.unkept.iter().filter(|own| !own.is_set_aside());
-    if let Some(own) = own_volumes.find(|own| !rules.is_disposable(Path::new(own.folder()))) {
-        return Some(LayerTie::Data(own.folder().to_owned()));
+    if let Some(own) = found.main().unkept.iter().find(|own| !rules.is_disposable(Path::new(&own.path))) {
+        return Some(LayerTie::Data(own.path.clone()));
     }
 
     // Its new container may have a volume that is to get this data.
@@ -185,10 +184,8 @@ fn set_aside_problem(aside: &SetAside, radiator: &str) -> Option<Problem> {
     );
 
     let quote = |path: &Path| shell_quote(&path.to_string_lossy()).to_string();
-    let copy = match &aside.part {
-        Some(part) => format!("thermidor cp --archive {} {service}/{part}:FOLDER", quote(&copies.join("."))),
-        None => format!("tar -cC {} . | thermidor exec -T {service} -- tar -xC FOLDER", quote(&copies)),
-    };
+    let part = aside.part.as_ref().map(|part| format!("/{part}")).unwrap_or_default();
+    let copy = format!("thermidor cp --archive {} {service}{part}:FOLDER", quote(&copies.join(".")));
     let hint = format!(
         "give {service} a volume for these files, and copy them into it on {radiator} with `{copy}`. Look through all of \
          {0} for other files that you need, and only then run `rm -r {0}` there",
@@ -223,7 +220,7 @@ mod tests {
     }
 
     fn own_volume(observed: &mut Observed, path: &str) {
-        let own = OwnVolume { name: "f00d".into(), path: path.into() };
+        let own = OwnVolume { source: "/var/lib/docker/volumes/f00d/_data".into(), path: path.into() };
         observed.edit_container(&mail()).status.unkept.push(own);
     }
 
@@ -243,7 +240,7 @@ mod tests {
     fn data_outside_the_volumes_ties_a_service_and_so_does_not_knowing() {
         let data = || Some(LayerTie::Data("/db".into()));
         type Case = (&'static str, fn(&mut Observed, &mut State), Option<LayerTie>);
-        let cases: [Case; 9] = [
+        let cases: [Case; 8] = [
             ("nothing", |_, _| {}, None),
             ("no check yet", |it, _| it.record_layers(&mail(), None), Some(LayerTie::Unchecked)),
             (
@@ -255,7 +252,6 @@ mod tests {
                 None,
             ),
             ("an unmounted VOLUME", |it, _| own_volume(it, "/db"), data()),
-            ("a VOLUME that a volume has replaced", |it, _| own_volume(it, "/.thermidor-old/db"), None),
             (
                 "a disposable VOLUME",
                 |it, state| {
@@ -314,7 +310,7 @@ mod tests {
         let folder = "/data/set-aside/mail/web-1/files/opt/notes";
         for (part, command) in [
             (Some("web"), format!("`thermidor cp --archive {folder}/. mail/web:FOLDER`")),
-            (None, format!("`tar -cC {folder} . | thermidor exec -T mail -- tar -xC FOLDER`")),
+            (None, format!("`thermidor cp --archive {folder}/. mail:FOLDER`")),
         ] {
             let mut aside = set_aside();
             aside.part = part.map(String::from);

@@ -4,7 +4,6 @@ pub mod disk_space;
 pub(crate) mod fill_rate;
 pub mod firewall_watch;
 pub mod loose_data;
-pub(crate) mod own_volumes;
 pub(crate) mod port_watches;
 pub mod probe_health;
 pub mod silence;

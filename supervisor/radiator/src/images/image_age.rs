@@ -75,10 +75,12 @@ fn running_recipe_images(containers: &Containers) -> Vec<String> {
     for (service, container) in observed.containers() {
         let declared = state.declared_service(service);
         let is_recipe = declared.is_some_and(|declared| declared.recipe.is_some());
-        let Some(Ok(plan)) = plans.get(service) else { continue };
+        let Some(plan) = plans.get(service).and_then(|plan| plan.as_ref().ok()?.service_container()) else {
+            continue;
+        };
         let is_built = matches!(plan.image, ImageSource::Build { .. });
-        if is_recipe && is_built && container.status.running && !container.status.image.is_empty() {
-            images.push(container.status.image.clone());
+        if is_recipe && is_built && container.status.running && !container.status.main().image.is_empty() {
+            images.push(container.status.main().image.clone());
         }
     }
     images
@@ -89,7 +91,7 @@ fn running_recipe_images(containers: &Containers) -> Vec<String> {
 pub(crate) fn days(observed: &Observed, now_ms: UnixMs) -> BTreeMap<ServiceName, u64> {
     let running = observed.containers().iter().filter(|(_, container)| container.status.running);
     let ages = running.filter_map(|(service, container)| {
-        let installed_ms = observed.packages_installed_ms().get(&container.status.image)?;
+        let installed_ms = observed.packages_installed_ms().get(&container.status.main().image)?;
         Some((service.clone(), now_ms.saturating_sub(*installed_ms) / DAY_MS))
     });
     ages.collect()

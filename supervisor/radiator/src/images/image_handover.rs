@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use thermidor_model::{NodeId, ServiceName, State};
 use thermidor_raft::Node;
 use thermidor_services::docker::{
-    Engine, EngineError, Fetching, ImageSupply, OfferedImage, RegistryLogin, WantedImage,
+    AppPlan, Engine, EngineError, Fetching, ImageSupply, OfferedImage, RegistryLogin, WantedImage,
 };
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -232,13 +232,11 @@ impl ImageHandover {
 
     /// Whether a service that has this image is down.
     async fn is_urgent(&self, image: &str) -> bool {
-        let services = self.containers.specs.plans();
-        let apps = self.containers.specs.app_plans();
-        let of_services = services.values().flatten().map(|plan| (&plan.service, &plan.image));
-        let of_apps = apps.values().flatten();
-        let of_apps = of_apps.flat_map(|app| app.parts.values().map(|p| (&app.service, &p.container.image)));
-        let users = of_services.chain(of_apps).filter(|(_, source)| source.reference() == image);
-        let users: BTreeSet<ServiceName> = users.map(|(service, _)| service.clone()).collect();
+        let plans = self.containers.specs.plans();
+        let has_image =
+            |plan: &&AppPlan| plan.parts.values().any(|part| part.container.image.reference() == image);
+        let users: Vec<ServiceName> =
+            plans.values().flatten().filter(has_image).map(|plan| plan.service.clone()).collect();
 
         let state = self.node.state().borrow();
         for service in &users {

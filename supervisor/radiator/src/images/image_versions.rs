@@ -4,7 +4,6 @@
 use crate::command_support::{ApiConnection, COMMAND_TIMEOUT, current_state, propose_command, send_reply};
 use crate::containers::Containers;
 use crate::observed::ObservedContainer;
-use anyhow::bail;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use thermidor_api::{CommandError, Expected, Reply};
@@ -14,7 +13,7 @@ use thermidor_model::spec::PartName;
 use thermidor_model::state::{ImageVersion, Role};
 use thermidor_model::update::{Update, WHOLE_SERVICE};
 use thermidor_model::{Backoff, Command, NodeId, Outcome, ServiceName, State};
-use thermidor_services::docker::{ContainerStatus, ImageSource};
+use thermidor_services::docker::{AppPlan, ContainerStatus, ImageSource};
 use thermidor_worker::{Stopped, Worker};
 use tokio::sync::watch;
 use tracing::{debug, info};
@@ -109,15 +108,8 @@ pub fn images_of(
     containers: &Containers,
     service: &ServiceName,
 ) -> anyhow::Result<BTreeMap<PartName, ImageSource>> {
-    let (services, apps) = containers.specs.all_plans();
-    match (services.get(service), apps.get(service)) {
-        (Some(Ok(plan)), _) => Ok([(WHOLE_SERVICE.to_owned(), plan.image.clone())].into()),
-        (_, Some(Ok(app))) => {
-            Ok(app.parts.iter().map(|(name, part)| (name.clone(), part.container.image.clone())).collect())
-        }
-        (Some(Err(reason)), _) | (_, Some(Err(reason))) => bail!("{reason}"),
-        (None, None) => bail!("it is not declared in home.yaml"),
-    }
+    let plan = containers.specs.plan_of(service)?;
+    Ok(plan.parts.into_iter().map(|(name, part)| (name, part.container.image)).collect())
 }
 
 /// Gets another version or tag of a container's image.
@@ -152,13 +144,11 @@ fn source_of(
 }
 
 fn plan_hash(containers: &Containers, service: &ServiceName) -> Option<String> {
-    let (services, apps) = containers.specs.all_plans();
-    let of_service = services.get(service).and_then(|plan| Some(plan.as_ref().ok()?.hash()));
-    of_service.or_else(|| Some(apps.get(service)?.as_ref().ok()?.hash()))
+    Some(containers.specs.plans().get(service)?.as_ref().ok()?.hash())
 }
 
 fn container_of<'a>(whole: &'a ContainerStatus, part: &str) -> Option<&'a ContainerStatus> {
-    if part == WHOLE_SERVICE { Some(whole) } else { whole.parts.get(part) }
+    if part == WHOLE_SERVICE { Some(whole.main()) } else { whole.parts.get(part) }
 }
 
 /// Keeps a container from starting that counts as current only because it was listed before an update changed the
@@ -303,20 +293,21 @@ async fn change_to_newest(
     let mut wanted: BTreeMap<String, (ImageSource, Vec<ServiceName>)> = BTreeMap::new();
     let mut failed = Vec::new();
     for (service, plan) in containers.specs.plans().iter() {
-        match plan {
-            // home.yaml names the version.
-            Ok(plan) if plan.image.name().contains('@') => {}
-            Ok(plan) => {
+        if state.declared_app(service).is_some() {
+            let text = format!("{service}: is an app, which `thermidor update {service}` changes");
+            send_progress(connection, text).await?;
+            continue;
+        }
+
+        match plan.as_ref().map(AppPlan::service_container) {
+            Ok(Some(plan)) if !plan.image.name().contains('@') => {
                 let same = wanted.entry(plan.image.name());
                 same.or_insert_with(|| (plan.image.clone(), Vec::new())).1.push(service.clone());
             }
+            // home.yaml names the version.
+            Ok(_) => {}
             Err(reason) => failed.push(format!("{service}: {reason}")),
         }
-    }
-
-    for app in containers.specs.app_plans().keys() {
-        send_progress(connection, format!("{app}: is an app, which `thermidor update {app}` changes"))
-            .await?;
     }
 
     let mut images = BTreeMap::new();

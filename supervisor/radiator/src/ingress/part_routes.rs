@@ -30,7 +30,9 @@ impl RunningPart {
             Some(part) => {
                 Self { pid: whole.parts.get(part)?.pid, addresses: observed.part_addresses(service, part) }
             }
-            None => Self { pid: whole.pid, addresses: observed.backend(service).into_iter().collect() },
+            None => {
+                Self { pid: whole.main().pid, addresses: observed.backend(service).into_iter().collect() }
+            }
         })
     }
 }

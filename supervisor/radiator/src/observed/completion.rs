@@ -11,7 +11,8 @@ impl Observed {
     pub fn has_completed(&self, state: &State, service: &ServiceName, epoch: u64) -> bool {
         let Some(seen) = self.containers.get(service) else { return false };
         let is_as_declared = self.engine_error.is_none() && seen.is_current && !seen.awaits_image;
-        let has_succeeded = self.services.of(service).ended_by_itself && seen.status.exit_code == Some(0);
+        let has_succeeded =
+            self.services.of(service).ended_by_itself && seen.status.main().exit_code == Some(0);
         let is_attached = state
             .volumes_of(service)
             .all(|(name, volume)| self.devices.get(name) == Some(&Device::Attached(volume.epoch)));

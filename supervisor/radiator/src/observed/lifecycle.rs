@@ -28,20 +28,21 @@ impl Observed {
     /// Records a crash for each container that has ended since the last list without being stopped.
     fn record_container_ends(&mut self, seen: &BTreeMap<ServiceName, ObservedContainer>, now: Instant) {
         // The ends of parts are counted in their app's run.
-        for (service, before) in self.containers.iter().filter(|(_, before)| before.status.parts.is_empty()) {
+        for (service, before) in self.containers.iter().filter(|(_, before)| !before.status.is_app()) {
             let record = self.services.edit(service);
-            let after = seen.get(service).map(|a| &a.status);
-            if after.is_none_or(|a| a.running || a.epoch != before.status.epoch) {
+            let before = before.status.main();
+            let after = seen.get(service).map(|a| a.status.main());
+            if after.is_none_or(|a| a.running || a.epoch != before.epoch) {
                 record.ended_by_itself = false;
             }
 
-            if has_ended(&before.status, after) && !record.is_stopping {
+            if has_ended(before, after) && !record.is_stopping {
                 // An engine that was away may have ended it, in stopping or in starting.
                 if after.is_some() && self.engine_away_since.is_none() {
                     record.ended_by_itself = true;
                 }
                 let detail = after.map_or("its container was removed".into(), describe_exit);
-                let epoch = after.map_or(before.status.epoch, |a| a.epoch);
+                let epoch = after.map_or(before.epoch, |a| a.epoch);
                 record.record_crash(epoch, detail, now);
                 if let Some(after) = after {
                     let is_after_gap = self.engine_away_since.is_some() || self.apps.has_gap;
@@ -56,14 +57,14 @@ impl Observed {
         for (service, record) in self.services.iter_mut() {
             let both = self.containers.get(service).zip(seen.get(service));
             let runs_on = both.is_some_and(|(before, after)| {
-                after.status.running && before.status.epoch == after.status.epoch
+                after.status.main().running && before.status.epoch == after.status.epoch
             });
             if !runs_on {
                 record.needs_restart = false;
                 record.silence = None;
             }
 
-            let run = |it: &ObservedContainer| (it.status.running, it.status.started_at.clone());
+            let run = |it: &ObservedContainer| (it.status.main().running, it.status.started_at.clone());
             if both.is_none_or(|(before, after)| run(before) != run(after)) {
                 record.changed_at = None;
             }
@@ -120,8 +121,8 @@ impl Observed {
     pub fn record_running(&mut self, started: &docker::ContainerStatus, now: Instant) -> bool {
         let service = &started.service;
         let Some(known) = self.containers.get_mut(service) else { return false };
-        let has_ended_since = known.status.started_at == started.started_at && !known.status.running;
-        if !started.running || has_ended_since || known.status.id != started.id {
+        let has_ended_since = known.status.started_at == started.started_at && !known.status.main().running;
+        if !started.main().running || has_ended_since || known.status.id != started.id {
             return false;
         }
 
@@ -153,7 +154,7 @@ impl Observed {
     /// Records that a container was ended without the engine, which may not report that for a long time.
     pub fn set_ended(&mut self, service: &ServiceName) {
         if let Some(container) = self.containers.get_mut(service) {
-            container.status.running = false;
+            container.status.set_ended();
         }
     }
 
@@ -173,7 +174,7 @@ impl Observed {
                 .get_mut(service)
                 .filter(|it| it.status.running && it.status.started_at == *started_at)
             {
-                Some(same_run) => same_run.status.running = false,
+                Some(same_run) => same_run.status.set_ended(),
                 None => record.early_end = None,
             }
         }

@@ -24,7 +24,7 @@ impl Observed {
             has_succeeded: self
                 .containers
                 .get(service)
-                .is_some_and(|seen| !seen.status.running && seen.status.exit_code == Some(0)),
+                .is_some_and(|seen| !seen.status.main().running && seen.status.main().exit_code == Some(0)),
             unchanged_ms: unchanged.as_millis() as u64,
             crawler: record.crawler,
         };
@@ -62,19 +62,20 @@ impl Observed {
             return Some(instance);
         }
 
-        let crash_history =
-            record.crashes.as_ref().filter(|e| e.epoch == seen.status.epoch || !seen.status.running);
-        let is_steady = crash_history
-            .is_some_and(|e| seen.status.running && now.duration_since(e.last) > STEADY_RUN_TIME);
-        let health = record.probe.as_ref().filter(|h| seen.status.running && h.is_about(&seen.status));
+        let found = seen.status.main();
+        let crash_history = record.crashes.as_ref().filter(|e| e.epoch == found.epoch || !found.running);
+        let is_steady =
+            crash_history.is_some_and(|e| found.running && now.duration_since(e.last) > STEADY_RUN_TIME);
+        let health = record.probe.as_ref().filter(|h| found.running && h.is_about(found));
         let detail = crash_history
             .map(|e| e.detail.clone())
             .or(health.and_then(Health::last_error))
             .or(step_error.cloned());
 
         Some(Instance {
-            epoch: seen.status.epoch,
-            running: seen.status.running,
+            // A start that the engine has refused gives the container no epoch.
+            epoch: crash_history.map_or(found.epoch, |history| history.epoch.max(found.epoch)),
+            running: found.running,
             healthy: health.and_then(Health::healthy),
             ended_count: if is_steady { 0 } else { crash_history.map_or(0, |history| history.count) },
             ended_by_itself: record.ended_by_itself,

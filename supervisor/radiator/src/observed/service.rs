@@ -137,7 +137,7 @@ pub struct ServiceRecord {
     pub(super) needs_restart: bool,
     /// The daemon has begun to stop or kill the service. This holds until it starts the service again.
     pub(super) is_stopping: bool,
-    /// How often an app was stopped or killed here.
+    /// How often it was stopped or killed here.
     pub(super) stop_count: u64,
     /// The start time of a container whose end the engine has not listed yet.
     pub(super) early_end: Option<Option<String>>,
@@ -206,7 +206,7 @@ impl ServiceRecord {
         self.is_stopping
     }
 
-    /// How often an app was stopped or killed here.
+    /// How often it was stopped or killed here.
     pub fn stop_count(&self) -> u64 {
         self.stop_count
     }

@@ -34,19 +34,17 @@ impl Observed {
 
     /// Counts the engine's refusal to start a service as a crash.
     pub fn record_refused_start(&mut self, service: &ServiceName, epoch: u64, detail: String, now: Instant) {
-        self.services.edit(service).record_crash(epoch, detail, now);
+        let record = self.services.edit(service);
+        record.ended_by_itself = false;
+        record.record_crash(epoch, detail, now);
     }
 
     /// Records that the daemon stops or kills a service, so that its end is no crash.
     pub fn begin_stop(&mut self, service: &ServiceName) {
-        self.services.edit(service).is_stopping = true;
-    }
-
-    /// Records that the daemon stops or kills all parts of an app.
-    pub fn begin_app_stop(&mut self, app: &ServiceName) {
-        self.begin_stop(app);
-        self.services.edit(app).stop_count += 1;
-        self.apps.update(app, AppRun::record_stop);
+        let record = self.services.edit(service);
+        record.is_stopping = true;
+        record.stop_count += 1;
+        self.apps.update(service, AppRun::record_stop);
     }
 
     /// Forgets a service's crashes in other epochs than this one.

@@ -1,14 +1,15 @@
 //! Starts a person's command on the radiator that has its service.
 
-use crate::apps::{app_files, app_steps};
+use crate::apps::app_files;
 use crate::containers::Containers;
+use crate::executor::start as steps;
 use crate::images::image_versions;
-use crate::networks;
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{Context as _, bail};
 use thermidor_api::CommandError;
 use thermidor_api::command_stream::{CommandOrder, CommandPlace};
 use thermidor_model::app_start::PartState;
 use thermidor_model::state::Phase;
+use thermidor_model::update::WHOLE_SERVICE;
 use thermidor_model::{ServiceName, State};
 use thermidor_services::docker::attached::AttachedCommand;
 
@@ -34,13 +35,13 @@ pub(super) async fn start(containers: &Containers, order: &CommandOrder) -> anyh
     let CommandPlace::OneOff { with_dependencies } = order.place else {
         return exec(containers, order).await;
     };
-    let part = order.part.as_deref().context("only an app has one-off commands")?;
+    let part = order.part.as_deref().unwrap_or(WHOLE_SERVICE);
     let wait_reason = || wait_reason(containers, service, epoch, with_dependencies.then_some(part));
     if let Some(reason) = wait_reason()? {
         return Ok(CommandStart::Waits(reason));
     }
 
-    let plans = containers.specs.app_plans();
+    let plans = containers.specs.plans();
     let inactive = plans.get(service).and_then(|plan| plan.as_ref().ok()?.on_demand.get(part));
     if let Some(inactive) = inactive {
         containers.engine.ensure_image(&inactive.container.image).await?;
@@ -105,14 +106,15 @@ fn wait_reason(
         return Ok(Some(format!("{app} {text}")));
     }
 
-    let volume = state.volumes.get(app.as_str()).context("it has no volume")?;
     containers.follow_apps();
     let may_run = may_run(containers, app, epoch) && state.is_held(app);
     let observed = containers.shared.lock();
-    let is_ready = observed.is_attached(app.as_str(), volume.epoch)
+    let has_volumes = state.volumes_of(app).all(|(name, volume)| {
+        observed.is_attached(name.as_str(), volume.epoch) && !volume.stops_its_service()
+    });
+    let is_ready = has_volumes
         && observed.container(app).is_some_and(|seen| seen.is_current)
         && !observed.service(app).is_paused()
-        && !volume.stops_its_service()
         && !state.awaits_snapshot(app);
     if !may_run || !is_ready {
         return Ok(Some(format!("the volume or the containers of {app} are not ready")));
@@ -138,9 +140,19 @@ fn wait_reason(
 
 /// Whether the app is to run here in this epoch, has its shared folders, and is not being stopped.
 fn may_run(containers: &Containers, app: &ServiceName, epoch: u64) -> bool {
-    app_steps::is_wanted(containers, app, epoch)
-        && app_steps::shared_folders_are_open(containers, app)
-        && containers.shared.lock().apps().run(app).is_some_and(|run| !run.is_stopping())
+    let is_service = containers.node.state().borrow().declared_app(app).is_none();
+    let is_stopping = {
+        let observed = containers.shared.lock();
+        if is_service {
+            observed.service(app).is_stopping()
+                && observed.container(app).is_some_and(|seen| seen.status.main().running)
+        } else {
+            observed.apps().run(app).is_none_or(|run| run.is_stopping())
+        }
+    };
+    !is_stopping
+        && steps::is_wanted(containers, app, epoch)
+        && steps::shared_folders_are_open(containers, app)
 }
 
 /// Starts a one-off container, with the same steps as for a part.
@@ -152,28 +164,20 @@ async fn start_one_off(
     epoch: u64,
 ) -> anyhow::Result<AttachedCommand> {
     let app = &order.service;
-    let plans = containers.specs.app_plans();
-    let plan = plans
-        .get(app)
-        .context("it is not declared in home.yaml")?
-        .as_ref()
-        .map_err(|reason| anyhow!("{reason}"))?;
+    let plan = &containers.specs.plan_of(app)?;
 
     image_versions::ensure_not_outdated(containers, state, app).await?;
-    if app_steps::running_parts(containers, app).is_empty() {
+    if !plan.is_service() && steps::running_parts(containers, app).is_empty() {
         app_files::deliver(containers, app).await?;
     }
-    app_steps::prepare_shared_folders(containers, app).await?;
-    networks::before_start(containers, app).await?;
-    containers.register_container(app, epoch).await.context("registering the app with the guard")?;
 
-    containers.shared.lock().record_start_request(app);
+    steps::request_start(containers, app, epoch).await?;
     let may_run = || may_run(containers, app, epoch);
     let started = containers.engine.start_one_off(plan, part, &order.command, epoch, may_run).await;
     containers.refresh().await;
     containers.shared.lock().record_start_return(app);
 
-    let registered = app_steps::register_group(containers, app, epoch).await;
+    let registered = steps::register_group(containers, app, epoch).await;
     let attached = started?;
     if registered.is_err() {
         containers.engine.end_command(&attached.id).await?;

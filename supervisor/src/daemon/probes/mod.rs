@@ -164,9 +164,10 @@ impl Probes {
             .iter()
             .filter_map(|(name, seen)| {
                 let service = state.services.get(name)?;
-                let is_active_here = service.active == Some(me) && service.epoch == seen.status.epoch;
+                let container = seen.status.main();
+                let is_active_here = service.active == Some(me) && service.epoch == container.epoch;
                 let schedule = schedule(state.declared_service(name)?)?;
-                (is_active_here && seen.status.running).then(|| (name.clone(), seen.status.clone(), schedule))
+                (is_active_here && container.running).then(|| (name.clone(), container.clone(), schedule))
             })
             .collect();
 

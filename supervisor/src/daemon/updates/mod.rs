@@ -256,7 +256,8 @@ impl Updates {
         }
 
         let found = self.containers.shared.lock();
-        let has_loose_data = found.container(service).is_some_and(|seen| !seen.status.unkept.is_empty());
+        let has_loose_data =
+            found.container(service).is_some_and(|seen| !seen.status.main().unkept.is_empty());
         has_loose_data.then_some(NoSnapshot::LooseData)
     }
 }

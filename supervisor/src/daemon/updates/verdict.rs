@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use thermidor_host::clock::{boottime_ns, unix_ms};
 use thermidor_model::app_start::PartState;
 use thermidor_model::telemetry::CRASHES_MAX;
-use thermidor_model::update::{StageResult, Update, UpdateOptions, UpdateOrder};
+use thermidor_model::update::{StageResult, Update, UpdateOptions, UpdateOrder, WHOLE_SERVICE};
 use thermidor_model::update_cause::UpdateCause;
 use thermidor_model::{Command, ServiceName, State};
 use thermidor_radiator::health::site_errors::fault_at_backend;
@@ -189,14 +189,12 @@ impl Updates {
         // The engine has no result of a health check before its first interval is over.
         let engine = &self.containers.engine;
         let lacks_health_result = |found: &ContainerStatus| found.running && found.healthy.is_none();
-        if found.parts.is_empty()
-            && lacks_health_result(&found)
-            && engine.awaits_health_check(&found.id).await?
-        {
-            return Ok(Wellness::Unwell("its health check has not passed".into()));
-        }
-        for (name, part) in &found.parts {
-            if lacks_health_result(part) && engine.is_part_healthy(service, name).await? == Some(false) {
+        for (name, part) in found.parts.iter().filter(|(_, part)| lacks_health_result(part)) {
+            if name == WHOLE_SERVICE {
+                if engine.awaits_health_check(&part.id).await? {
+                    return Ok(Wellness::Unwell("its health check has not passed".into()));
+                }
+            } else if engine.is_part_healthy(service, name).await? == Some(false) {
                 return Ok(Wellness::Unwell(format!("{name} fails its health test")));
             }
         }
@@ -242,9 +240,9 @@ impl Updates {
             return Err(Wellness::Unwell(reason.map_or("it has not started", |it| &it.text).to_owned()));
         };
 
-        let is_well = if seen.status.parts.is_empty() {
+        let is_well = if !seen.status.is_app() {
             let is_job = state.declared_service(service).is_some_and(|spec| !spec.restart);
-            let has_completed = is_job && instance.ended_by_itself && seen.status.exit_code == Some(0);
+            let has_completed = is_job && instance.ended_by_itself && seen.status.main().exit_code == Some(0);
             let passes_probe = observed.service(service).probe().is_none() || instance.healthy == Some(true);
             has_completed || (instance.running && passes_probe && seen.status.healthy != Some(false))
         } else {

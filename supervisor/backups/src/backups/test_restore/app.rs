@@ -8,16 +8,13 @@ use thermidor_model::host_needs::reaches_host;
 use thermidor_model::spec::{AppSpec, PartName};
 use thermidor_model::telemetry::Readiness;
 use thermidor_radiator::observed::{seen_parts, uptime_ms};
-use thermidor_services::docker::{AppPlan, Engine, EngineError};
+use thermidor_services::docker::{AppPlan, Engine, EngineError, TEST_RESTORE_EPOCH};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long all parts must keep working.
 const STEADY_PERIOD: Duration = Duration::from_secs(10);
 /// How long an app may take: it gets little processor time, and its database may have to recover.
 const START_TIMEOUT: Duration = Duration::from_secs(900);
-
-/// A test holds no lease, so any epoch does.
-const EPOCH: u64 = 1;
 
 /// Whether a second copy can run beside the app. Declared subnets are taken by the first.
 pub fn may_start(app: &AppSpec) -> bool {
@@ -34,9 +31,11 @@ pub async fn start(engine: &Engine, plan: &AppPlan, app: &AppSpec) -> Result<Dur
     };
 
     let began = Instant::now();
-    std::fs::create_dir_all(&plan.folder)
-        .map_err(|e| start_error(format!("{}: {e}", plan.folder.display())))?;
-    let obstacle = match engine.prepare_app(plan).await {
+    if let Some(volume) = &plan.volume {
+        std::fs::create_dir_all(&volume.folder)
+            .map_err(|e| start_error(format!("{}: {e}", volume.folder.display())))?;
+    }
+    let obstacle = match engine.prepare(plan).await {
         Readiness::Ready => None,
         Readiness::Preparing(reason) => Some(reason),
         Readiness::Failed(failure) => Some(failure.text),
@@ -45,7 +44,7 @@ pub async fn start(engine: &Engine, plan: &AppPlan, app: &AppSpec) -> Result<Dur
         return Err(start_error(reason));
     }
 
-    let run = AppRun::begin(EPOCH, &BTreeMap::new());
+    let run = AppRun::begin(TEST_RESTORE_EPOCH, &BTreeMap::new());
     let mut tested = TestedApp { engine, plan, app, run, without_test: BTreeSet::new() };
     let mut works_since = None;
     loop {
@@ -109,7 +108,7 @@ impl TestedApp<'_> {
             engine.stop_part(service, part, Some(self.app)).await?;
         }
         for part in &decision.start {
-            match engine.start_part(plan, part, EPOCH).await {
+            match engine.start_part(plan, part, TEST_RESTORE_EPOCH).await {
                 Ok(_) => {}
                 Err(e) if matches!(e.without_output(), EngineError::Hook { .. }) => {
                     tracing::warn!(%service, "in its restore test: {e}")
@@ -149,7 +148,7 @@ mod tests {
             let exit_code = (!running).then_some(1);
             let seen = ObservedPart { started_at, running, exit_code, oom: false, healthy: Some(false) };
 
-            let mut run = AppRun::begin(EPOCH, &BTreeMap::new());
+            let mut run = AppRun::begin(TEST_RESTORE_EPOCH, &BTreeMap::new());
             run.observe(&app, &[("db".to_owned(), seen)].into(), false, 0);
             let decision = decide_parts(&app, &run, 0);
             assert_eq!((decision.healthy(), has_failed(&decision)), (Some(false), !running));

@@ -31,7 +31,7 @@ use thermidor_model::spec::{AppSpec, MailSpec, RecipeSpec, ServiceSpec};
 use thermidor_model::state::State;
 use thermidor_model::{ServiceName, VolumeName};
 use thermidor_radiator::command_support::record_event;
-use thermidor_services::docker::{ContainerSpec, EngineError};
+use thermidor_services::docker::{AppPlan, EngineError};
 use thermidor_services::recipe::mail::mail_authority;
 use thermidor_services::recipe::{VolumePlace, mail};
 
@@ -173,8 +173,7 @@ impl RunningTestRestore<'_> {
         }
 
         // The image comes first, because without it the restore would be for nothing.
-        let plan = self.plan(service, spec)?;
-        self.backups.engine.ensure_image(&plan.image).await.map_err(|e| self.no_image(service, &e))?;
+        let plan = self.plan_with_images(service, spec).await?;
 
         self.restore(was, test_restore).await?;
         if test_restore.part_of.is_some() {
@@ -195,7 +194,7 @@ impl RunningTestRestore<'_> {
         &self,
         service: &ServiceName,
         spec: &ServiceSpec,
-        plan: &ContainerSpec,
+        plan: &AppPlan,
         test_restore: &mut TestRestore,
     ) -> Result<(), TestRestoreError> {
         if let Some(recipe @ (RecipeSpec::Vault(_) | RecipeSpec::Web(_) | RecipeSpec::Jobs)) = &spec.recipe {
@@ -222,7 +221,7 @@ impl RunningTestRestore<'_> {
         service: &ServiceName,
         spec: &ServiceSpec,
         settings: &MailSpec,
-        plan: &ContainerSpec,
+        plan: &AppPlan,
         test_restore: &mut TestRestore,
     ) -> Result<(), TestRestoreError> {
         let boxes = self.prepare_mailboxes(spec).await?;
@@ -256,17 +255,7 @@ impl RunningTestRestore<'_> {
             return self.restore(was, test_restore).await;
         }
 
-        let config = self.sandbox.config();
-        let run = self.sandbox.run();
-        let plan =
-            self.backups.specs.app_plan_on(self.state, service, spec, &self.places(spec), [&config, &run]);
-        let plan =
-            plan.map_err(|e| TestRestoreError::inconclusive(format!("can't configure {service}: {e:#}")))?;
-        for part in plan.parts.values() {
-            let image = &part.container.image;
-            self.backups.engine.ensure_image(image).await.map_err(|e| self.no_image(service, &e))?;
-        }
-
+        let plan = self.plan_with_images(service, spec).await?;
         self.restore(was, test_restore).await?;
         if test_restore.part_of.is_none() {
             let opened = self.backups.specs.sealed.app(self.state, service);
@@ -289,15 +278,23 @@ impl RunningTestRestore<'_> {
         spec.volumes.iter().map(|mount| place(&mount.volume)).collect()
     }
 
-    /// Returns the service's usual container, but on the restored volumes and with configuration files of its own.
-    fn plan(&self, service: &ServiceName, spec: &ServiceSpec) -> Result<ContainerSpec, TestRestoreError> {
-        let volumes = self.places(spec);
-        let folders = [self.sandbox.config(), self.sandbox.run()];
-        let planned =
-            self.backups.specs.plan_on(self.state, service, spec, &volumes, [&folders[0], &folders[1]]);
-        planned.map_err(|e| {
-            TestRestoreError::inconclusive(format!("can't configure the container of {service}: {e:#}"))
-        })
+    /// Returns the usual plan, but on the restored volumes and with configuration files of its own. Gets its images.
+    async fn plan_with_images(
+        &self,
+        service: &ServiceName,
+        spec: &ServiceSpec,
+    ) -> Result<AppPlan, TestRestoreError> {
+        let config = self.sandbox.config();
+        let run = self.sandbox.run();
+        let plan = self.backups.specs.plan_on(self.state, service, spec, &self.places(spec), [&config, &run]);
+        let plan =
+            plan.map_err(|e| TestRestoreError::inconclusive(format!("can't configure {service}: {e:#}")))?;
+
+        for part in plan.parts.values() {
+            let image = &part.container.image;
+            self.backups.engine.ensure_image(image).await.map_err(|e| self.no_image(service, &e))?;
+        }
+        Ok(plan)
     }
 
     fn no_image(&self, service: &ServiceName, error: &EngineError) -> TestRestoreError {
@@ -359,12 +356,13 @@ impl RunningTestRestore<'_> {
     async fn start<'a>(
         &'a self,
         service: &'a ServiceName,
-        plan: &ContainerSpec,
+        plan: &AppPlan,
         check: &ServiceCheck,
         test_restore: &mut TestRestore,
     ) -> Result<TestedService<'a>, TestRestoreError> {
         let restored = self.sandbox.restored();
-        for mount in plan.mounts.iter().filter(|mount| mount.host.starts_with(&restored)) {
+        let mounts = plan.parts.values().flat_map(|part| &part.container.mounts);
+        for mount in mounts.filter(|mount| mount.host.starts_with(&restored)) {
             // A volume that was declared after the backup is not in it, and starts empty.
             std::fs::create_dir_all(&mount.host)
                 .map_err(|e| TestRestoreError::inconclusive(format!("{}: {e}", mount.host.display())))?;

@@ -91,7 +91,7 @@ pub async fn end_containers(engine: &Engine) -> Result<(), EngineError> {
             Err(e) if e.is_temporary() => engine.stop(service, STOP_TIMEOUT).await?,
             stopped => stopped?,
         }
-        engine.remove_unless_it_has_data(service).await
+        engine.remove(service).await
     };
     futures::future::try_join_all(services.iter().map(remove)).await?;
 

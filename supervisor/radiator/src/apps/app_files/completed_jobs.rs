@@ -210,7 +210,7 @@ async fn record_completion(containers: &Containers, app: &ServiceName, job: &str
         return Ok(());
     }
 
-    let plans = containers.specs.app_plans();
+    let plans = containers.specs.plans();
     let inputs = match plans.get(app) {
         Some(Ok(plan)) if !is_once => containers.engine.job_inputs(plan, job).await?,
         _ => None,

@@ -22,8 +22,17 @@ pub async fn in_volume<T: Send + 'static>(
     app: &ServiceName,
     work: impl FnOnce(&OpenFolder) -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
-    let point = mountpoint(paths, app);
-    let above = paths.volume(app.as_str());
+    in_named_volume(paths, app.as_str(), work).await
+}
+
+/// Like [`in_volume`], for any volume.
+pub(super) async fn in_named_volume<T: Send + 'static>(
+    paths: &Paths,
+    volume: &str,
+    work: impl FnOnce(&OpenFolder) -> anyhow::Result<T> + Send + 'static,
+) -> anyhow::Result<T> {
+    let above = paths.volume(volume);
+    let point = above.join("mnt");
     let working = tokio::task::spawn_blocking(move || {
         let root = OpenFolder::open(&point).with_context(|| format!("can't open {}", point.display()))?;
         // The table of mounts grows with every app, and only a bind mount needs it.
@@ -53,16 +62,17 @@ pub(super) enum VolumeClosed {
     AwaitsNoData(ServiceName),
 }
 
-/// The epoch in which an app's volume is attached here and will keep its files, or why it is not.
+/// The epoch in which a volume of an app or a service is attached here and will keep its files, or why it is not.
 pub(super) fn attached_epoch(
     state: &State,
     node: NodeId,
     shared: &SharedObserved,
     app: &ServiceName,
+    name: &str,
 ) -> Result<u64, VolumeClosed> {
     let is_here = state.services.get(app).is_some_and(|s| s.active == Some(node) && s.phase == Phase::Run);
-    let volume = match state.volumes.get(app.as_str()) {
-        Some(volume) if is_here => volume,
+    let volume = match state.volumes.get(name) {
+        Some(volume) if is_here && volume.service == *app => volume,
         _ => return Err(VolumeClosed::Moving(app.clone())),
     };
 
@@ -75,7 +85,7 @@ pub(super) fn attached_epoch(
     }
 
     let observed = shared.lock();
-    if !observed.is_attached(app.as_str(), volume.epoch) {
+    if !observed.is_attached(name, volume.epoch) {
         return Err(VolumeClosed::Attaching(app.clone()));
     }
     Ok(volume.epoch)

@@ -1,7 +1,7 @@
 //! Takes a copy on the radiator where the app's volume is attached. Only radiators may send one, and they do so only for
 //! root on their own machines.
 
-use super::mounted_volume::{VolumeClosed, attached_epoch, failure_response, in_volume};
+use super::mounted_volume::{VolumeClosed, attached_epoch, failure_response, in_named_volume, in_volume};
 use crate::command_support::{COMMAND_TIMEOUT, record};
 use crate::containers::Containers;
 use crate::member_call::{Body, BodyError, MemberCall, RawBytes};
@@ -16,7 +16,8 @@ use thermidor_app_data::volume_files::{completion_record, write_record};
 use thermidor_app_data::{placing, staging};
 use thermidor_host::paths::Paths;
 use thermidor_host::ticks::within;
-use thermidor_model::{Command, NodeId, ServiceName, State};
+use thermidor_model::spec::FORMER_CONTENTS;
+use thermidor_model::{Command, NodeId, ServiceName, State, VolumeName};
 use thermidor_raft::Node;
 
 /// A [`CopyRequest`] and the bytes that follow it, as the command line has sent them.
@@ -45,8 +46,8 @@ pub async fn handle_copy_request(
 ) -> Result<RawBytes, BodyError> {
     let Containers { node, paths, shared, .. } = containers;
     let answer = match CopyRequest::decode(&body) {
-        Ok((CopyRequest { app, order: CopyOrder::Live(order), .. }, from)) => {
-            handle_live_order(containers, &app, order, body.slice(from..)).await
+        Ok((CopyRequest { app, volume, order: CopyOrder::Live(order), .. }, from)) => {
+            handle_live_order(containers, &app, volume.as_ref(), order, body.slice(from..)).await
         }
         Ok((request, from)) => carry_out(node, paths, shared, request, body.slice(from..)).await,
         Err(e) => CopyResponse::Refused(format!("invalid request: {e:#}")),
@@ -61,7 +62,7 @@ async fn carry_out(
     request: CopyRequest,
     bytes: Bytes,
 ) -> CopyResponse {
-    let CopyRequest { app, session: number, order } = request;
+    let CopyRequest { app, session: number, order, .. } = request;
     let session = shared.copy_lock(&app);
     let mut session = session.lock_owned().await;
     let begins = matches!(order, CopyOrder::Begin);
@@ -133,7 +134,7 @@ fn open_epoch(
     if !state.awaits_data(app) {
         return Err(VolumeClosed::AwaitsNoData(app.clone()));
     }
-    let epoch = attached_epoch(state, node, shared, app)?;
+    let epoch = attached_epoch(state, node, shared, app, app.as_str())?;
     if shared.lock().is_in_use(app) {
         return Err(VolumeClosed::Stopping(app.clone()));
     }
@@ -171,6 +172,7 @@ pub async fn record_restored_data(
 async fn handle_live_order(
     containers: &Containers,
     app: &ServiceName,
+    of_service: Option<&VolumeName>,
     order: LiveOrder,
     bytes: Bytes,
 ) -> CopyResponse {
@@ -181,6 +183,7 @@ async fn handle_live_order(
 
     let session = shared.copy_lock(app);
     let session = session.lock_owned().await;
+    let volume = of_service.map_or(app.as_str(), VolumeName::as_str);
     let writes = order.writes();
     let epoch_now = || {
         let state = node.state().borrow();
@@ -190,7 +193,7 @@ async fn handle_live_order(
             _ if writes && state.is_restoring(app) => {
                 Err(VolumeClosed::Restoring(app.clone(), "is being restored"))
             }
-            _ => attached_epoch(&state, node.id(), shared, app),
+            _ => attached_epoch(&state, node.id(), shared, app, volume),
         }
     };
     let epoch = match epoch_now() {
@@ -198,22 +201,51 @@ async fn handle_live_order(
         Err(reason) => return CopyResponse::Again(reason.to_string()),
     };
 
+    if writes && of_service.is_some() && awaits_former_files(containers, app) {
+        return CopyResponse::Advised {
+            text: format!(
+                "its new volume gets the files that {app} had there before at its next start, if it is empty"
+            ),
+            hint: format!("run `thermidor start {app}`, and copy once it runs"),
+        };
+    }
+
     // `thermidor stop` does not wait, and a database is still written while its server ends.
     let is_stopped = stays_stopped(&node.state().borrow(), app);
     if is_stopped && shared.lock().is_in_use(app) {
         return CopyResponse::Again(VolumeClosed::Stopping(app.clone()).to_string());
     }
 
-    let working = in_volume(paths, app, move |root| {
+    let sees_root = of_service.is_some();
+    let working = in_named_volume(paths, volume, move |root| {
         // The lock goes with the work, which goes on if the caller gives up.
         let _session_guard = session;
-        volume_end::handle_order(root, order, &bytes, is_stopped)
+        let response = volume_end::handle_order(root, order, &bytes, is_stopped)?;
+        if sees_root {
+            volume_end::remove_idle_uploads(root)?;
+        }
+        Ok(response)
     });
     match (working.await, epoch_now() == Ok(epoch)) {
         (Ok(answer), true) => CopyResponse::Live(answer),
         (Ok(_), false) => CopyResponse::Again(format!("{app} is moving")),
         (Err(e), is_still_open) => failure_response(app, &e, is_still_open),
     }
+}
+
+/// Whether a service has yet to start with a volume that takes the place of its unnamed one, or of files outside volumes.
+fn awaits_former_files(containers: &Containers, service: &ServiceName) -> bool {
+    let state = containers.node.state().borrow();
+    let mut mounts = state.declared_service(service).into_iter().flat_map(|spec| &spec.volumes);
+    let outdated_before = state.layer_rules(service, containers.node.id()).outdated_before;
+
+    let observed = containers.shared.lock();
+    let has_started =
+        observed.container(service).is_some_and(|seen| seen.is_current && seen.status.started_at.is_some());
+    let mut set_aside = observed.data_set_aside().iter().filter(|aside| aside.service == *service);
+    !has_started
+        && (mounts.any(|mount| mount.is_unnamed && mount.path.starts_with(FORMER_CONTENTS))
+            || set_aside.any(|aside| aside.awaits_start && aside.epoch >= outdated_before))
 }
 
 /// Whether a person has stopped an app, and no `thermidor run` needs any of its parts meanwhile.
