@@ -19,6 +19,11 @@ impl Backoff {
         Self { first: Duration::from_secs(first), max: Duration::from_secs(max) }
     }
 
+    /// The same delay after every failure.
+    pub const fn constant(delay: Duration) -> Self {
+        Self { first: delay, max: delay }
+    }
+
     pub const fn up_to(self, max: Duration) -> Self {
         Self { max, ..self }
     }

@@ -300,7 +300,7 @@ impl Worker for GuardMonitor {
 
     /// After a failure the registrations are still missing, so the next attempt waits for nothing else.
     fn backoff(&self) -> Option<Backoff> {
-        Some(Backoff { first: RETRY_DELAY, max: RETRY_DELAY })
+        Some(Backoff::constant(RETRY_DELAY))
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {

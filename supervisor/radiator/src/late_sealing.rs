@@ -52,7 +52,7 @@ impl Worker for LateSealer {
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        Some(Backoff { first: RETRY_DELAY, max: RETRY_DELAY })
+        Some(Backoff::constant(RETRY_DELAY))
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {

@@ -189,7 +189,7 @@ impl Worker for LeaderContactRecorder {
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        Some(Backoff { first: LEADER_CONTACT_RETRY_DELAY, max: LEADER_CONTACT_RETRY_DELAY })
+        Some(Backoff::constant(LEADER_CONTACT_RETRY_DELAY))
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {

@@ -147,7 +147,7 @@ impl Worker for AuthorityKeeper {
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        Some(Backoff { first: RECORD_TIMEOUT, max: RECORD_TIMEOUT })
+        Some(Backoff::constant(RECORD_TIMEOUT))
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {

@@ -93,7 +93,7 @@ impl Worker for OneOffSweeper {
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        Some(Backoff { first: IDLE_TIMEOUT, max: IDLE_TIMEOUT })
+        Some(Backoff::constant(IDLE_TIMEOUT))
     }
 
     async fn work(&mut self) -> anyhow::Result<()> {
