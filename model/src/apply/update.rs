@@ -100,14 +100,14 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    fn begin_update(&mut self, at: UnixMs, service: &ServiceName, wish: &UpdateOptions) -> Applied {
+    fn begin_update(&mut self, at: UnixMs, service: &ServiceName, options: &UpdateOptions) -> Applied {
         if let Some(refusal) = self.update_refusal(service) {
             return Err(refusal);
         }
-        if wish.changes.is_empty() || wish.wait_s.max(wish.timeout_s) > UPDATE_LIMIT_MAX_S {
+        if options.changes.is_empty() || options.wait_s.max(options.timeout_s) > UPDATE_LIMIT_MAX_S {
             return refuse(UpdateRefusal::BadRequest);
         }
-        let is_outdated = wish
+        let is_outdated = options
             .changes
             .iter()
             .any(|(part, change)| self.agreed_version(service, part, &change.image) != change.old.as_deref());
@@ -116,7 +116,7 @@ impl State {
         }
 
         // An upgrade renames a recipe's image, and the version of the former name would keep the new one out.
-        if let Some(change) = wish.changes.get(WHOLE_SERVICE).filter(|c| c.is_rebuild())
+        if let Some(change) = options.changes.get(WHOLE_SERVICE).filter(|c| c.is_rebuild())
             && self.pinned_image(service, WHOLE_SERVICE).is_some_and(|agreed| agreed.image != change.image)
         {
             self.set_agreed_version(service, WHOLE_SERVICE, None);
@@ -125,7 +125,7 @@ impl State {
         self.restores_begun += 1;
         let update = Update {
             number: self.restores_begun,
-            options: wish.clone(),
+            options: options.clone(),
             stage: UpdateStage::Fetching,
             since_ms: at,
             snapshot: None,
@@ -135,7 +135,7 @@ impl State {
             undo: self.first_undo_record(service),
         };
         self.updates.insert(service.clone(), update);
-        let changes = wish.changes.values().cloned().collect();
+        let changes = options.changes.values().cloned().collect();
         self.record(at, UpdateEvent::Begun { service: service.clone(), changes });
         Ok(Outcome::Done)
     }

@@ -283,13 +283,18 @@ requests! {
         /// All backups of a service, as the friends list them.
         BackupHistory { subject: Subject } -> backups::BackupHistory,
         /// The backup that a restore would use; `None` if that can't be determined now.
-        FindBackup { service: ServiceName, wish: RestoreOptions } -> Option<FoundBackup>,
+        FindBackup {
+            service: ServiceName,
+            #[serde(rename = "wish")]
+            options: RestoreOptions,
+        } -> Option<FoundBackup>,
         /// Starts a restore of a service, or decides about one.
         Restore { service: ServiceName, ask: RestoreRequest } -> Done,
         /// Restores a service's files into a folder of this radiator; the replies are lines of progress.
         RestoreTo {
             service: ServiceName,
-            wish: RestoreOptions,
+            #[serde(rename = "wish")]
+            options: RestoreOptions,
             /// An absolute path.
             dir: std::path::PathBuf,
         } -> String,
@@ -399,7 +404,8 @@ pub enum SnapshotCommand {
 #[serde(rename_all = "kebab-case")]
 pub enum RestoreRequest {
     Begin {
-        wish: RestoreOptions,
+        #[serde(rename = "wish")]
+        options: RestoreOptions,
     },
     /// Put the files from before the restore back.
     Undo,

@@ -19,7 +19,11 @@ requests! {
     pub enum UpdateRequest {
         /// Queries the registries for one service, or for all apps and services if none is given.
         Check { service: Option<ServiceName>, skips_backup: bool } -> Vec<UpdateOffer>,
-        Begin { service: ServiceName, wish: UpdateOptions } -> UpdateLine,
+        Begin {
+            service: ServiceName,
+            #[serde(rename = "wish")]
+            options: UpdateOptions,
+        } -> UpdateLine,
         Cancel { service: ServiceName } -> UpdateLine,
         /// The update under way, or the last one.
         Show { service: ServiceName } -> Option<UpdateLine>,

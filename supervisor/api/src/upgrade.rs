@@ -27,7 +27,8 @@ requests! {
             /// BLAKE3 of the package, hex.
             hash: String,
             /// How long the services may take to stop.
-            patience_s: u64,
+            #[serde(rename = "patience_s")]
+            stop_timeout_s: u64,
             /// The members for which the home does not wait.
             #[serde(default)]
             left_out: BTreeSet<String>,

@@ -172,8 +172,8 @@ enum CliCommand {
     /// every radiator.
     Page(every_day::page::PageArgs),
     /// Run the command behind a button of the web page; the daemon starts it.
-    #[command(hide = true)]
-    PageDeed,
+    #[command(name = "page-deed", hide = true)]
+    PageAction,
     /// Explain why a service runs where it does.
     Explain {
         /// Name of the service.
@@ -388,7 +388,7 @@ pub fn main(
         CliCommand::Simulate(args) => heat::simulate::main(&args),
         CliCommand::Status(args) => every_day::status_screen::main(paths, &args),
         CliCommand::Page(args) => every_day::page::main(paths, args),
-        CliCommand::PageDeed => every_day::page_action::main(paths, |words| {
+        CliCommand::PageAction => every_day::page_action::main(paths, |words| {
             let parsed = Cli::try_parse_from(words).map_err(every_day::page_action::wrong_usage)?;
             main(Cli { data: cli.data, ..parsed }, run_process, claim, commit)
         }),

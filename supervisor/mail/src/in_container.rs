@@ -47,7 +47,8 @@ pub(super) enum Tool {
     SendPasswordNotice {
         to: String,
         client: IpAddr,
-        deed: String,
+        #[serde(rename = "deed")]
+        action: String,
     },
     /// Prints private keys.
     MakeDkimKeys,
@@ -80,8 +81,8 @@ impl Tool {
             Self::ListMailboxes => (&["ls", "-1A", "/srv/mail/boxes"], Vec::new()),
             Self::ListConfigs => (&["sh", "-c", "cd /run/thermidor && echo v-*"], Vec::new()),
             Self::ListImportClients => (&["cat", "/run/thermidor/current/importers"], Vec::new()),
-            Self::SendPasswordNotice { to, client, deed } => {
-                (&[PASSWORD_NOTICE], vec![to, client.to_string(), deed])
+            Self::SendPasswordNotice { to, client, action } => {
+                (&[PASSWORD_NOTICE], vec![to, client.to_string(), action])
             }
             Self::MakeDkimKeys => (&[MAKE_KEYS], Vec::new()),
             Self::ListQueue => (&[QUEUE, "list"], Vec::new()),

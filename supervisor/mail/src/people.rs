@@ -161,7 +161,7 @@ pub(super) async fn notify_of_change(
     client: IpAddr,
     change: MailboxChangeKind,
 ) {
-    let notice = Tool::SendPasswordNotice { to: address.clone(), client, deed: change_text(&change) };
+    let notice = Tool::SendPasswordNotice { to: address.clone(), client, action: change_text(&change) };
     let event = MailEventKind::ChangedOnPage { address: address.clone(), client, change };
     record_event(&parts.node, MailEvent::new(service, event)).await;
     if let Err(reason) = run_in(parts, service, notice).await {

@@ -10,7 +10,7 @@ use axum::http::header::{REFERER, SET_COOKIE};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
 use thermidor_api::mail::people::{MailboxChange, MailboxForm, MailboxOutcome};
-use thermidor_api::page::action::{DeedReport, PageAction};
+use thermidor_api::page::action::{ActionReport, PageAction};
 use thermidor_api::page::{Act, HomeYaml, Invite, Mailboxes, OwnMailbox, Right, View, WhoAmI, YamlDraft};
 use thermidor_model::ServiceName;
 
@@ -30,8 +30,8 @@ pub async fn language(Extension(visit): Visited) -> Response {
 }
 
 /// Returns the field that an action's refusal is about, unless the refusal names another.
-fn main_field(deed: &PageAction) -> Option<&'static str> {
-    Some(match deed {
+fn main_field(action: &PageAction) -> Option<&'static str> {
+    Some(match action {
         PageAction::AddMailAccount { .. } => "account",
         PageAction::AddBackup { .. } => "place",
         PageAction::SetNtfy { .. } => "url",
@@ -42,9 +42,9 @@ fn main_field(deed: &PageAction) -> Option<&'static str> {
 }
 
 /// Has the daemon carry out an action. If the report holds an error, that is returned instead.
-pub async fn carry_out(visit: &Visit, deed: PageAction) -> Result<DeedReport, FormError> {
-    let field = main_field(&deed).map(str::to_owned);
-    let mut report = visit.daemon.ask(Act { deed }).await?;
+pub async fn carry_out(visit: &Visit, action: PageAction) -> Result<ActionReport, FormError> {
+    let field = main_field(&action).map(str::to_owned);
+    let mut report = visit.daemon.ask(Act { action }).await?;
     match report.error.take() {
         Some(error) => Err(FormError::Home { error: Box::new(error), field, output: report.output }),
         None => Ok(report),
@@ -57,12 +57,12 @@ pub async fn act(Extension(visit): Visited) -> Response {
     let response = async {
         let view = visit.daemon.ask(View).await?;
         let locale = visit.locale();
-        let deed = input::deed_of(&visit.body)?;
-        view.viewer.ensure(deed.needs())?;
-        let is_of_family = deed.needs() == Right::Heat;
+        let action = input::action_of(&visit.body)?;
+        view.viewer.ensure(action.needs())?;
+        let is_of_family = action.needs() == Right::Heat;
 
-        let message = match input::checked(deed, &view, &locale)? {
-            Some(deed) => outcome::of_deed(&carry_out(&visit, deed).await?, is_of_family, &view.viewer),
+        let message = match input::checked(action, &view, &locale)? {
+            Some(action) => outcome::of_action(&carry_out(&visit, action).await?, is_of_family, &view.viewer),
             None => maud::html! {},
         };
 

@@ -27,13 +27,13 @@ pub fn number(field: &str, typed: &str) -> Result<f64, FormError> {
 }
 
 /// Reads a form's action. The field `deed` holds it as JSON, and each other field replaces its value of the same name.
-pub fn deed_of(form: &[u8]) -> Result<PageAction, FormError> {
+pub fn action_of(form: &[u8]) -> Result<PageAction, FormError> {
     let mut fields = fields(form);
-    let mut deed: Value =
+    let mut action: Value =
         serde_json::from_str(&fields.remove("deed").unwrap_or_default()).map_err(incomplete)?;
 
     for (name, typed) in fields {
-        let Some(value) = deed.get_mut(&name) else { continue };
+        let Some(value) = action.get_mut(&name) else { continue };
         let typed = if name == "password" { &typed } else { typed.trim() };
         *value = match value {
             Value::Number(_) => number(&name, typed)?.into(),
@@ -42,16 +42,16 @@ pub fn deed_of(form: &[u8]) -> Result<PageAction, FormError> {
             _ => typed.into(),
         };
     }
-    Ok(serde_json::from_value(deed).map_err(incomplete)?)
+    Ok(serde_json::from_value(action).map_err(incomplete)?)
 }
 
 /// Checks an action, and completes it as its form means it. Returns `None` if it would change nothing.
 pub fn checked(
-    mut deed: PageAction,
+    mut action: PageAction,
     view: &HomeView,
     locale: &Locale,
 ) -> Result<Option<PageAction>, FormError> {
-    match &mut deed {
+    match &mut action {
         PageAction::Target { radiator, until, .. } => {
             let line = view.status.radiators.iter().find(|line| line.name == radiator.as_str());
             if let Some(word) = line.and_then(|line| why_no_target(view, line)) {
@@ -85,7 +85,7 @@ pub fn checked(
         PageAction::AddMailAccount { password, .. } => check_password("password", password)?,
         _ => {}
     }
-    Ok(Some(deed))
+    Ok(Some(action))
 }
 
 pub fn check_password(field: &str, password: &str) -> Result<(), FormError> {
@@ -146,8 +146,10 @@ mod tests {
         let view = HomeView::of(&state, status, viewer, "salon".into(), 0);
         let locale = Locale { language: Language::French, zone: jiff::tz::TimeZone::UTC };
 
-        match deed_of(format!("{form}&{fields}").as_bytes()).and_then(|deed| checked(deed, &view, &locale)) {
-            Ok(deed) => Ok(deed.map(|deed| deed.command())),
+        match action_of(format!("{form}&{fields}").as_bytes())
+            .and_then(|action| checked(action, &view, &locale))
+        {
+            Ok(action) => Ok(action.map(|action| action.command())),
             Err(FormError::Input { field, word, .. }) => Err((field, word)),
             Err(FormError::Home { error, .. }) => panic!("{error}"),
         }
@@ -158,15 +160,15 @@ mod tests {
     }
 
     #[test]
-    fn a_forms_fields_fill_its_deed_in() {
+    fn a_forms_fields_fill_its_action_in() {
         let command = |fields| submit(TARGET, fields, |_| {}).unwrap().unwrap();
         assert_eq!(command("celsius=20,5&until=2h"), "thermidor target salon 20.5 --until 2h");
         assert_eq!(command("until=&other=1"), "thermidor target salon 20");
-        assert!(deed_of(format!("{TARGET}&radiator=--help").as_bytes()).is_err());
+        assert!(action_of(format!("{TARGET}&radiator=--help").as_bytes()).is_err());
 
-        let deed = deed_of(format!("{ACCOUNT}&account=lea+&password=+ends+with+").as_bytes());
+        let action = action_of(format!("{ACCOUNT}&account=lea+&password=+ends+with+").as_bytes());
         assert!(
-            matches!(deed, Ok(PageAction::AddMailAccount { account, password, .. }) if account == "lea" && password == " ends with ")
+            matches!(action, Ok(PageAction::AddMailAccount { account, password, .. }) if account == "lea" && password == " ends with ")
         );
     }
 

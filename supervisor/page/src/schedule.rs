@@ -50,9 +50,9 @@ pub async fn save(Extension(visit): Extension<Arc<Visit>>, Path(name): Path<Stri
         let comfort =
             ComfortSpec { target_c, schedule: periods.iter().map(|(_, span)| span.clone()).collect() };
         let radiator = name.parse().map_err(incomplete)?;
-        let deed = PageAction::SetSchedule { radiator, comfort, revision: visit.field("revision") };
+        let action = PageAction::SetSchedule { radiator, comfort, revision: visit.field("revision") };
         let report =
-            carry_out(&visit, deed).await.map_err(|error| point_at_period(error, &periods, present))?;
+            carry_out(&visit, action).await.map_err(|error| point_at_period(error, &periods, present))?;
         if !report.has_ended {
             return Err(FormError::input("", Word::NotSent));
         }

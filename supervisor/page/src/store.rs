@@ -16,8 +16,8 @@ use thermidor_api::page::{Act, View};
 use thermidor_api::store::{AppOrder, StoreOffer};
 
 /// Runs an action that prints JSON, and decodes its output.
-async fn read<T: DeserializeOwned>(visit: &Visit, deed: PageAction) -> Result<T, CommandError> {
-    let report = visit.daemon.ask(Act { deed }).await?;
+async fn read<T: DeserializeOwned>(visit: &Visit, action: PageAction) -> Result<T, CommandError> {
+    let report = visit.daemon.ask(Act { action }).await?;
     match report.error {
         Some(error) => Err(error),
         None if !report.has_ended => Err(CommandError::new("the store is still being downloaded")
@@ -84,8 +84,8 @@ pub async fn remove(Extension(visit): Extension<Arc<Visit>>, Path(name): Path<St
     let response = async {
         let view = visit.daemon.ask(View).await?;
         let apply = visit.head.method == Method::POST;
-        let deed = PageAction::RemoveApp { service: name.parse().map_err(incomplete)?, apply };
-        let report = carry_out(&visit, deed).await?;
+        let action = PageAction::RemoveApp { service: name.parse().map_err(incomplete)?, apply };
+        let report = carry_out(&visit, action).await?;
         Ok(html(StatusCode::OK, store::removal(&view, &name, &report, apply, &visit.locale())))
     };
     or_failure(&visit, response).await

@@ -146,10 +146,12 @@ async fn respond(context: Context, mut connection: ApiConnection, request: Reque
         Request::Attach(_) => {
             user_commands::relay(&context.node, &context.leader, &context.app_holds, connection).await
         }
-        Request::RestoreTo { service, wish, dir, reply } => {
-            let checked = validate_request(&context.node.state().borrow(), &service, wish);
+        Request::RestoreTo { service, options, dir, reply } => {
+            let checked = validate_request(&context.node.state().borrow(), &service, options);
             match checked {
-                Ok(wish) => to_folder(&context.restores, &mut connection, service, wish, dir, reply).await,
+                Ok(options) => {
+                    to_folder(&context.restores, &mut connection, service, options, dir, reply).await
+                }
                 Err(refused) => send_reply(&mut connection, Reply::Refused(refused)).await,
             }
         }

@@ -91,8 +91,8 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedResponse,
             context.restores.add_progress(&state, &mut home.restores).await;
             reply.with(home)
         }
-        Request::FindBackup { service, wish, reply } => {
-            reply.with(context.restores.preview(&state, &service, wish).await?)
+        Request::FindBackup { service, options, reply } => {
+            reply.with(context.restores.preview(&state, &service, options).await?)
         }
         Request::BackupHistory { subject, reply } => {
             reply.with(context.restores.history(&state, &subject).await?)

@@ -18,7 +18,7 @@ use thermidor_transport::{TransportKey, TransportKeyPair};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinHandle;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Friend {
     pub name: HomeName,
@@ -62,7 +62,7 @@ impl Friend {
         };
         config.write(&places.config).unwrap();
         let task = tokio::spawn(async move { run(places, std::future::pending()).await.unwrap() });
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         while tokio::net::TcpStream::connect(at).await.is_err() {
             assert!(Instant::now() < until, "the vault does not open");
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -92,7 +92,7 @@ impl Friend {
 
     /// The status of the vault's space for maison.
     pub async fn status(&self) -> FriendStatus {
-        let status = Status::fetch(&self.dir.path().join("run"), PATIENCE).await.unwrap();
+        let status = Status::fetch(&self.dir.path().join("run"), TIMEOUT).await.unwrap();
         status.friends[&HomeName::new("maison").unwrap()].clone()
     }
 }
@@ -141,7 +141,7 @@ pub async fn http_device(answer: impl Fn(&str) -> Option<(String, String)> + Sen
 
 /// Waits until this is true.
 pub async fn eventually(what: &str, mut is_so: impl FnMut() -> bool) {
-    let until = Instant::now() + PATIENCE;
+    let until = Instant::now() + TIMEOUT;
     while !is_so() {
         assert!(Instant::now() < until, "not so: {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use thermidor_model::spec::{MqttSpec, SecretName};
 
 const PROGRAM: &str = "/usr/sbin/mosquitto";
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Makes the command for a program, where the broker's address is.
 pub type Launcher = Box<dyn Fn(&str) -> Command + Send + Sync>;
@@ -74,7 +74,7 @@ impl Mosquitto {
         let mut command = (self.launch)(PROGRAM);
         command.arg("-c").arg(self.file("mosquitto.conf")).stdin(Stdio::null()).stdout(Stdio::null());
         let child = self.child.insert(command.stderr(fs::File::create(&log)?).spawn().context(PROGRAM)?);
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         loop {
             let written = fs::read_to_string(&log)?;
             if written.lines().any(|line| line.ends_with(" running")) {

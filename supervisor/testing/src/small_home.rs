@@ -14,7 +14,7 @@ use thermidor_model::testing::RADIATORS;
 use thermidor_model::{Command, Outcome, RadiatorName, State};
 use thermidor_raft::{Handler, InitOptions, Node, StartOptions};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A home with one radiator, on a folder of its own.
 pub struct SmallHome {
@@ -58,7 +58,7 @@ impl SmallHome {
     }
 
     pub async fn apply(&self, command: Command) {
-        let outcome = self.node.propose(command, within(PATIENCE)).await.unwrap();
+        let outcome = self.node.propose(command, within(TIMEOUT)).await.unwrap();
         assert!(!matches!(outcome, Outcome::Refused(_)), "{outcome:?}");
     }
 

@@ -206,11 +206,11 @@ fn an_update_brings_a_sound_image(home: &Home, first: &str, image: &str) -> Resu
     first.run("docker", &["tag", &mail_image().reference(), &rebuilt])?;
 
     let change = VersionChange { image: image.to_owned(), old: None, new: "7".into() };
-    let wish =
+    let options =
         UpdateOptions { changes: [(WHOLE_SERVICE.to_owned(), change)].into(), wait_s: 1, timeout_s: 300 };
     let paths = first.paths()?;
     let service = ServiceName::new("mail")?;
-    client::call(&paths, request::Update(Begin { service: service.clone(), wish }))?;
+    client::call(&paths, request::Update(Begin { service: service.clone(), options }))?;
     wait_until(home, "the update to be over", || {
         client::call(&paths, request::State).is_ok_and(|state| state.open_update(&service).is_none())
     })?;

@@ -173,12 +173,12 @@ fn decide_towards(case: &ServiceCase<'_>, to: NodeId) -> ServiceDecision {
 /// it, or if its obstacle is transient.
 fn handle_move_request(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecision> {
     let name = case.name;
-    let wish = case.service.requested_move?;
-    if wish == active {
-        return Some(case.stay_as_requested(wish));
+    let requested = case.service.requested_move?;
+    if requested == active {
+        return Some(case.stay_as_requested(requested));
     }
-    let (why, _) = request_obstacle(case.view, name, wish).filter(|(_, is_transient)| !is_transient)?;
-    Some(case.cancel_request(wish, why))
+    let (why, _) = request_obstacle(case.view, name, requested).filter(|(_, is_transient)| !is_transient)?;
+    Some(case.cancel_request(requested, why))
 }
 
 fn decide_running(case: &ServiceCase<'_>, active: NodeId, to: NodeId, site: &Site) -> ServiceDecision {
@@ -192,14 +192,14 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, to: NodeId, site: &Sit
 
     if active == to && is_well_here {
         let waits = view.state.awaited_data_text(name).or_else(|| view.state.awaited_folder_text(name));
-        let wish = case.service.requested_move.and_then(|wish| {
+        let requested = case.service.requested_move.and_then(|requested| {
             Some(format!(
                 "will move to {} as requested, but has to wait: {}",
-                view.name(wish),
-                request_obstacle(view, name, wish)?.0
+                view.name(requested),
+                request_obstacle(view, name, requested)?.0
             ))
         });
-        let why = match wish.or(waits) {
+        let why = match requested.or(waits) {
             Some(text) => format!("it {text}"),
             None => site.explanation.clone(),
         };

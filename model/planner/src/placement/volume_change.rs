@@ -22,8 +22,8 @@ pub(super) fn decide(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDe
     // The order of preference: the radiator of a requested move, the present one unless the service must leave it, a
     // better one, the present one all the same, and any other.
     let stays = could_restart_here(case, active).then_some(active);
-    let wish = case.service.requested_move.filter(|to| case.feasible(*to)).filter(is_welcome);
-    let to = wish.or(stays.filter(is_welcome)).or_else(|| case.better_than(active)).or(stays);
+    let requested = case.service.requested_move.filter(|to| case.feasible(*to)).filter(is_welcome);
+    let to = requested.or(stays.filter(is_welcome)).or_else(|| case.better_than(active)).or(stays);
     if let Some(to) = to.or_else(|| case.others(active).next().map(|r| r.node)) {
         return Some(case.stop(active, Some(to), StopReason::VolumesChanged));
     }

@@ -158,7 +158,8 @@ pub enum PageAction {
 
 /// What a command has printed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, schemars::JsonSchema)]
-pub struct DeedReport {
+#[serde(rename = "DeedReport")]
+pub struct ActionReport {
     /// As it would be typed.
     pub command: String,
     pub output: String,

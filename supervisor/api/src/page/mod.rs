@@ -11,7 +11,7 @@ use crate::mail::people::{MailboxForm, MailboxOutcome, PeopleRequest};
 use crate::mail::queue::QueueRequest;
 use crate::response::requests;
 use crate::{CommandError, Request};
-use action::{DeedReport, PageAction};
+use action::{ActionReport, PageAction};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -67,7 +67,10 @@ requests! {
         /// Makes a link for a family member.
         Invite { person: String } -> logins::PageInvitation,
         HomeYaml -> YamlDraft,
-        Act { deed: PageAction } -> DeedReport,
+        Act {
+            #[serde(rename = "deed")]
+            action: PageAction,
+        } -> ActionReport,
         /// One of the command line's requests.
         Relay { request: Box<Request> },
     }
@@ -201,7 +204,7 @@ impl PageRequest {
             Self::Mailboxes(_) => Right::MailSettings,
             Self::OwnMailbox { .. } => Right::Mail,
             Self::HomeYaml(_) | Self::Invite { .. } => Right::Manage,
-            Self::Act { deed, .. } => deed.needs(),
+            Self::Act { action, .. } => action.needs(),
             Self::Relay { request } => match &**request {
                 Request::Status(_) | Request::Energy { .. } => Right::Look,
                 Request::Events { .. }

@@ -15,7 +15,7 @@ pub fn resolve_request(
     request: RestoreRequest,
 ) -> Result<RestoreOrder, CommandError> {
     Ok(match request {
-        RestoreRequest::Begin { wish: options } => {
+        RestoreRequest::Begin { options } => {
             RestoreOrder::Begin { options: resolve_options(state, service, options)? }
         }
         RestoreRequest::Undo => RestoreOrder::Undo,
@@ -195,7 +195,7 @@ mod tests {
                 as_of_s,
                 ..RestoreOptions::default()
             };
-            match resolve_request(state, &mail(), RestoreRequest::Begin { wish: options })
+            match resolve_request(state, &mail(), RestoreRequest::Begin { options })
                 .map_err(|e| e.to_string())
                 .unwrap()
             {

@@ -20,8 +20,7 @@ fn corrupt(file: &Path) {
 
 impl MailHome {
     async fn begin(&self, options: RestoreOptions) {
-        self.order(resolve_request(&self.state(), &mail(), RestoreRequest::Begin { wish: options }).unwrap())
-            .await;
+        self.order(resolve_request(&self.state(), &mail(), RestoreRequest::Begin { options }).unwrap()).await;
     }
 
     fn last_event(&self) -> String {

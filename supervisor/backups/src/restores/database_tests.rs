@@ -183,7 +183,7 @@ async fn a_replacement_that_waits_for_a_choice_stays_a_replacement() {
     assert!(refused.contains("`thermidor restore mail --path box/photos --replace --snapshot "), "{refused}");
 
     home.order(RestoreOrder::Begin { options: home.replacing("/srv/photos") }).await;
-    let merge = RestoreRequest::Begin { wish: home.part("/srv/photos") };
+    let merge = RestoreRequest::Begin { options: home.part("/srv/photos") };
     let refused = resolve_request(&home.state(), &mail(), merge).unwrap_err().to_string();
     assert!(refused.contains("has to end or be cancelled first"), "{refused}");
 }

@@ -64,8 +64,7 @@ impl MailHome {
     }
 
     pub(super) async fn restore(&self, options: RestoreOptions) -> String {
-        self.order(resolve_request(&self.state(), &mail(), RestoreRequest::Begin { wish: options }).unwrap())
-            .await;
+        self.order(resolve_request(&self.state(), &mail(), RestoreRequest::Begin { options }).unwrap()).await;
         self.until_stage(None).await;
         thermidor_api::events::Wording::of(self.state().last_restore_event(&mail()).unwrap()).to_string()
     }

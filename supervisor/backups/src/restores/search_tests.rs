@@ -41,7 +41,7 @@ impl MailHome {
     }
 
     fn request(&self, options: RestoreOptions) -> Result<RestoreOrder, String> {
-        resolve_request(&self.state(), &mail(), RestoreRequest::Begin { wish: options })
+        resolve_request(&self.state(), &mail(), RestoreRequest::Begin { options })
             .map_err(|error| error.to_string())
     }
 

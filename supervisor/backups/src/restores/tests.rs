@@ -405,7 +405,7 @@ async fn mail_that_began_empty_gets_what_it_had_beside_what_has_come_since() {
     let mut state = (*home.state()).clone();
     state.unrestored.insert(mail(), clock::unix_ms() + 1000);
     let order =
-        resolve_request(&state, &mail(), thermidor_api::RestoreRequest::Begin { wish: default_options() });
+        resolve_request(&state, &mail(), thermidor_api::RestoreRequest::Begin { options: default_options() });
     home.order(order.map_err(|e| e.to_string()).unwrap()).await;
     home.until_stage(None).await;
     assert_eq!(home.read(&of_marie("cur/1.a:2,S")).as_deref(), Some("before the fire"));

@@ -180,8 +180,8 @@ fn update_all(
     }
 
     for UpdateOffer { service, changes, .. } in due {
-        let wish = UpdateOptions { changes: changes.clone(), wait_s, timeout_s };
-        let begun = client::call(paths, request::Update(Begin { service: service.clone(), wish }))?;
+        let options = UpdateOptions { changes: changes.clone(), wait_s, timeout_s };
+        let begun = client::call(paths, request::Update(Begin { service: service.clone(), options }))?;
         if args.limits.no_backup {
             send_order(paths, service, UpdateOrder::SkipBackup)?;
         }

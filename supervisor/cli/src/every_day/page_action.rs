@@ -39,15 +39,15 @@ pub fn main(
             from_page::restore_part(paths, &service, &path, as_of.as_deref(), deleted_since.as_deref())
         }
         PageAction::RestoreSnapshot { service, snapshot } => {
-            let wish = RestoreOptions { snapshot: Some(snapshot), ..RestoreOptions::default() };
-            from_page::carry_out(paths, &service, RestoreRequest::Begin { wish })
+            let options = RestoreOptions { snapshot: Some(snapshot), ..RestoreOptions::default() };
+            from_page::carry_out(paths, &service, RestoreRequest::Begin { options })
         }
         PageAction::UndoRestore { service } => from_page::carry_out(paths, &service, RestoreRequest::Undo),
         PageAction::KeepRestore { service } => from_page::carry_out(paths, &service, RestoreRequest::Keep),
         PageAction::CancelRestore { service } => {
             from_page::carry_out(paths, &service, RestoreRequest::Cancel)
         }
-        deed => run(["thermidor".to_owned()].into_iter().chain(deed.arguments()).collect()),
+        action => run(["thermidor".to_owned()].into_iter().chain(action.arguments()).collect()),
     };
 
     serde_json::to_writer(&channel, &result).map_err(refused)
@@ -67,7 +67,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn every_deed_is_a_command() {
+    fn every_action_is_a_command() {
         let kinds = "target follow-schedule set-mode set-heat off on test-sensors start stop restart move check-update \
                      add-mail-account add-backup set-ntfy keep-restore cancel-restore restore-snapshot \
                      update undo-update back-up restore undo-restore check-mail retry-queue show-imports \
@@ -79,10 +79,10 @@ mod tests {
                 "on": true, "power_off": true, "path": "-a b", "as_of": "3d", "account": "marie", "who": "-7",
                 "snapshot": "0123abcd", "revision": 1, "text": "", "apply": false, "id": "-a", "order": { "id": "notes", "name": "-b" },
             });
-            let deed: PageAction = serde_json::from_value(all).unwrap();
-            assert!(!deed.command().contains("sesame"), "the events show this command");
-            let parsed = Cli::try_parse_from(["thermidor".to_owned()].into_iter().chain(deed.arguments()));
-            assert!(parsed.is_ok(), "{}: {}", deed.command(), parsed.unwrap_err());
+            let action: PageAction = serde_json::from_value(all).unwrap();
+            assert!(!action.command().contains("sesame"), "the events show this command");
+            let parsed = Cli::try_parse_from(["thermidor".to_owned()].into_iter().chain(action.arguments()));
+            assert!(parsed.is_ok(), "{}: {}", action.command(), parsed.unwrap_err());
         }
     }
 }

@@ -15,7 +15,8 @@ use thermidor_raft::version::Version;
 #[derive(Serialize, Deserialize)]
 struct InstallationRecord {
     installation: Installation,
-    patience_s: u64,
+    #[serde(rename = "patience_s")]
+    stop_timeout_s: u64,
     feature_level: u32,
     reported: bool,
 }
@@ -59,6 +60,6 @@ fn write(paths: &Paths, installation: Installation, reported: bool) -> Result<()
     write_json(
         paths,
         &path(paths),
-        &InstallationRecord { installation, patience_s: 0, feature_level, reported },
+        &InstallationRecord { installation, stop_timeout_s: 0, feature_level, reported },
     )
 }

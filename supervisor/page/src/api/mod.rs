@@ -39,7 +39,7 @@ struct Route {
 enum ReplyKind {
     Json(SchemaOf),
     /// The report of a command.
-    Deed,
+    Action,
     /// Text of this media type.
     Text(&'static str),
 }

@@ -7,7 +7,7 @@ use schemars::SchemaGenerator;
 use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 use thermidor_api::page::Viewer;
-use thermidor_api::page::action::DeedReport;
+use thermidor_api::page::action::ActionReport;
 use thermidor_model::page::PageRole;
 
 const FAILURES: [(u16, &str); 8] = [
@@ -55,9 +55,9 @@ fn operation(route: &Route, schemas: &mut SchemaGenerator) -> Value {
     match route.reply {
         ReplyKind::Json(schema) => respond(200, "The answer.", in_json(schema(schemas))),
         ReplyKind::Text(kind) => respond(200, "The answer.", json!({ kind: {} })),
-        ReplyKind::Deed => {
-            respond(200, "The command has succeeded.", in_json(schemas.subschema_for::<DeedReport>()));
-            respond(202, "The command is still running.", in_json(schemas.subschema_for::<DeedReport>()));
+        ReplyKind::Action => {
+            respond(200, "The command has succeeded.", in_json(schemas.subschema_for::<ActionReport>()));
+            respond(202, "The command is still running.", in_json(schemas.subschema_for::<ActionReport>()));
         }
     }
     for (status, meaning) in FAILURES {

@@ -81,7 +81,7 @@ macro_rules! read {
 }
 
 macro_rules! change {
-    ($method:ident $path:literal, $needs:ident, $summary:literal, $body:expr, |$call:ident| $deed:expr) => {
+    ($method:ident $path:literal, $needs:ident, $summary:literal, $body:expr, |$call:ident| $action:expr) => {
         Route {
             method: Method::$method,
             path: $path,
@@ -89,8 +89,8 @@ macro_rules! change {
             summary: $summary,
             query: &[],
             body: $body,
-            reply: ReplyKind::Deed,
-            handle: |$call| async move { carry_out(&$call, $deed).await }.boxed(),
+            reply: ReplyKind::Action,
+            handle: |$call| async move { carry_out(&$call, $action).await }.boxed(),
         }
     };
 }
@@ -156,8 +156,8 @@ fn listing(items: Vec<impl Serialize>) -> HandlerResult {
     ok(Listing { version: VERSION, items })
 }
 
-async fn carry_out(call: &Call, deed: PageAction) -> HandlerResult {
-    let mut report = call.visit.daemon.ask(Act { deed }).await?;
+async fn carry_out(call: &Call, action: PageAction) -> HandlerResult {
+    let mut report = call.visit.daemon.ask(Act { action }).await?;
     match report.error.take() {
         Some(error) => Err(error),
         None => Ok(json(if report.has_ended { StatusCode::OK } else { StatusCode::ACCEPTED }, &report)),

@@ -6,7 +6,7 @@ use super::outcome::output;
 use super::translations::Word;
 use maud::{Html, html};
 use thermidor_api::page::YamlDraft;
-use thermidor_api::page::action::DeedReport;
+use thermidor_api::page::action::ActionReport;
 use thermidor_api::page::view::HomeView;
 
 /// Returns a hash of the text. The button Apply carries the hash of the text whose plan it stands under.
@@ -18,7 +18,7 @@ pub fn fingerprint(draft: &YamlDraft) -> String {
 pub fn page(
     view: &HomeView,
     draft: &YamlDraft,
-    last_step: Option<(&DeedReport, bool)>,
+    last_step: Option<(&ActionReport, bool)>,
     locale: &Locale,
 ) -> Html {
     let content = match last_step {

@@ -2,7 +2,7 @@
 
 use super::scene::Scene;
 use super::translations::Word;
-use super::widgets::{app_icon, deed_field, icon};
+use super::widgets::{action_field, app_icon, icon};
 use super::{charts, forecast};
 use maud::{Html, html};
 use thermidor_api::history::{HistoryPoint, STEP_MS};
@@ -28,7 +28,7 @@ const MODES: [(Mode, Word); 4] = [
 
 /// A room's target, as its buttons show it.
 pub(super) struct Setting {
-    pub deed: PageAction,
+    pub action: PageAction,
     pub celsius: f64,
     pub range_c: (f64, f64),
     pub is_held: bool,
@@ -87,7 +87,7 @@ pub(super) fn setting(scene: &Scene<'_>, line: &RadiatorLine) -> Option<Setting>
     };
 
     Some(Setting {
-        deed: PageAction::Target { radiator: line.name.parse().ok()?, celsius, until: None },
+        action: PageAction::Target { radiator: line.name.parse().ok()?, celsius, until: None },
         celsius,
         range_c,
         is_held: plan.held_c.is_some(),
@@ -119,7 +119,7 @@ fn stepper(scene: &Scene<'_>, line: &RadiatorLine, setting: &Setting) -> Html {
     };
     html! {
         form.step method="post" action="/do" data-celsius=(setting.celsius) data-lowest=(lowest) data-highest=(highest) {
-            (deed_field(&setting.deed))
+            (action_field(&setting.action))
             (button(-STEP_K, "minus", Word::Cooler))
             output { b { (locale.degrees(setting.celsius)) } small { (setting.ends) } }
             (button(STEP_K, "plus", Word::Warmer))
@@ -235,7 +235,7 @@ fn modes(scene: &Scene<'_>) -> Html {
     let is_enabled = scene.home.quorum && scene.view.viewer.has(Right::Heat);
     html! {
         form.modes method="post" action="/do" aria-label=(scene.say(Word::ModeOfHome)) {
-            (deed_field(&PageAction::SetMode { mode: Mode::Home, until: None }))
+            (action_field(&PageAction::SetMode { mode: Mode::Home, until: None }))
             @for (it, word) in MODES.into_iter().filter(is_offered) {
                 button name="mode" value=(it.name()) data-ask=[(it != mode(scene) && matches!(it, Mode::Holiday | Mode::Summer)).then(|| scene.say(Word::OnlyFrost))] aria-pressed=(it == mode(scene)) disabled[!is_enabled] { (scene.say(word)) }
             }
@@ -261,7 +261,7 @@ fn holiday(scene: &Scene<'_>) -> Html {
         details #holiday .card {
             summary { (scene.say(Word::HolidayUntil)) }
             form.fields method="post" action="/do" {
-                (deed_field(&PageAction::SetMode { mode: Mode::Holiday, until: None }))
+                (action_field(&PageAction::SetMode { mode: Mode::Holiday, until: None }))
                 label { (scene.say(Word::DayOfReturn)) input type="date" name="until" min=(tomorrow) required; }
                 p.soft { (scene.say(Word::WarmOnReturn)) }
                 button.first disabled[!scene.home.quorum] { (scene.say(Word::GoOnHoliday)) }

@@ -137,7 +137,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_browsers_first_wish_that_is_known_counts() {
+    fn the_browsers_first_known_language_counts() {
         let accepted = ["de-CH,de;q=0.9,en;q=0.8", "nl, en;q=0.5, fr;q=0.7", "fr, de", "es", "", "de;q=0"];
         assert_eq!(accepted.map(|it| Language::preferred(it).code()), ["de", "fr", "fr", "en", "en", "en"]);
     }

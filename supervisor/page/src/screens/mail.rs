@@ -116,8 +116,8 @@ fn accounts(scene: &Scene<'_>, mailbox: &MailboxView, aliases: &Loaded<Vec<Alias
                 Err(error) => (unavailable(scene, error)),
             }
             @if let Some(first) = names.first() {
-                @let deed = PageAction::ShowImports { service: mailbox.service.clone(), account: (*first).to_owned() };
-                (action_with(scene, "Show its imports", &deed, html! {
+                @let page_action = PageAction::ShowImports { service: mailbox.service.clone(), account: (*first).to_owned() };
+                (action_with(scene, "Show its imports", &page_action, html! {
                     select name="account" aria-label="Account" { @for name in &names { option { (name) } } }
                 }))
             }

@@ -5,7 +5,7 @@ use super::locale::Locale;
 use super::translations::Word;
 use super::widgets::{copyable, qr_code};
 use maud::{Html, html};
-use thermidor_api::page::action::DeedReport;
+use thermidor_api::page::action::ActionReport;
 use thermidor_api::page::logins::PageInvitation;
 use thermidor_api::page::{Right, SiteFacts, Viewer};
 
@@ -23,7 +23,7 @@ pub fn page(message: Html, back: &str, site: &SiteFacts, locale: &Locale) -> Htm
 }
 
 /// Renders an action's report, for an admin only. The family sees a new target on the room itself.
-pub fn of_deed(report: &DeedReport, is_of_family: bool, viewer: &Viewer) -> Html {
+pub fn of_action(report: &ActionReport, is_of_family: bool, viewer: &Viewer) -> Html {
     html! {
         @if viewer.has(Right::Manage) {
             div lang="en" data-brief[is_of_family] {
@@ -36,7 +36,7 @@ pub fn of_deed(report: &DeedReport, is_of_family: bool, viewer: &Viewer) -> Html
     }
 }
 
-pub(super) fn output(report: &DeedReport) -> Html {
+pub(super) fn output(report: &ActionReport) -> Html {
     html! { @if !report.output.is_empty() { pre.lines tabindex="0" { (report.output) } } }
 }
 

@@ -199,9 +199,13 @@ pub(super) fn card(scene: &Scene<'_>, problem: &Problem) -> Html {
     );
     let remedy = remedy(problem);
     // Advice for a terminal moves into the details if a button does the same.
-    let is_for_terminal =
-        |deed: &PageAction| marked_command(hint).is_some_and(|command| deed.command().starts_with(command));
-    let advice = remedy.as_ref().filter(|(.., deed)| is_for_terminal(deed)).map(|(_, advice, _)| *advice);
+    let is_for_terminal = |page_action: &PageAction| {
+        marked_command(hint).is_some_and(|command| page_action.command().starts_with(command))
+    };
+    let advice = remedy
+        .as_ref()
+        .filter(|(.., page_action)| is_for_terminal(page_action))
+        .map(|(_, advice, _)| *advice);
 
     html! {
         section.card.problem.warn[problem.needs_a_person()] lang="en" data-problem=(problem.id()) {
@@ -222,7 +226,7 @@ pub(super) fn card(scene: &Scene<'_>, problem: &Problem) -> Html {
             }
             .do {
                 a.button.first href=(more.0) { (more.1) }
-                @if let Some((label, _, deed)) = &remedy { (action(scene, label, deed)) }
+                @if let Some((label, _, page_action)) = &remedy { (action(scene, label, page_action)) }
             }
         }
     }

@@ -91,8 +91,8 @@ fn question_card(scene: &Scene<'_>, service: &ServiceName, question: &Question) 
             h2 { "Which data should " (scene.title(service.as_str())) " have?" }
             p { (sentence(&question_text(scene, question))) }
             @if let Some(backup) = backup {
-                @let deed = PageAction::RestoreSnapshot { service: service.clone(), snapshot: backup.snapshot.clone() };
-                (action(scene, &format!("Restore {}", backup_text(scene, backup)), &deed))
+                @let page_action = PageAction::RestoreSnapshot { service: service.clone(), snapshot: backup.snapshot.clone() };
+                (action(scene, &format!("Restore {}", backup_text(scene, backup)), &page_action))
             }
             (action(scene, "Start it with the copy in the home", &PageAction::CancelRestore { service: service.clone() }))
         }
@@ -131,13 +131,13 @@ fn cancel_label(pending: &PendingRestore, line: &RestoreLine) -> &'static str {
 
 /// Renders a form that begins a restore. Such a restore only adds files, so the form asks for no confirmation.
 fn form(scene: &Scene<'_>, label: &str, service: &ServiceName, fields: Html) -> Html {
-    let deed = PageAction::Restore {
+    let page_action = PageAction::Restore {
         service: service.clone(),
         path: String::new(),
         as_of: None,
         deleted_since: None,
     };
-    action_with(scene, label, &deed, fields)
+    action_with(scene, label, &page_action, fields)
 }
 
 pub(super) fn file_or_folder(scene: &Scene<'_>) -> Html {

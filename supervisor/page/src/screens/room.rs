@@ -4,7 +4,7 @@ use super::charts::ChartSpan;
 use super::house::{self, Setting};
 use super::scene::Scene;
 use super::translations::Word;
-use super::widgets::{action, deed_field, facts, no_changes, sentence, unavailable};
+use super::widgets::{action, action_field, facts, no_changes, sentence, unavailable};
 use super::{charts, problems};
 use maud::{Html, html};
 use thermidor_api::page::action::PageAction;
@@ -67,7 +67,7 @@ fn change(scene: &Scene<'_>, name: &RadiatorName, line: &RadiatorLine, setting: 
             @let obstacle = house::why_no_target(scene.view, line);
             @if let Some(word) = obstacle { p { (scene.say(word)) } }
             form.fields method="post" action="/do" hidden[obstacle.is_some()] {
-                (deed_field(&setting.deed))
+                (action_field(&setting.action))
                 label { (scene.say(Word::Target)) " (°C)" input type="number" name="celsius" required min=(lowest) max=(highest) step="any" value=(setting.celsius.clamp(lowest, highest)); }
                 label {
                     (scene.say(Word::HowLong))
@@ -81,7 +81,7 @@ fn change(scene: &Scene<'_>, name: &RadiatorName, line: &RadiatorLine, setting: 
             }
             @if setting.is_held {
                 form #follow .action method="post" action="/do" {
-                    (deed_field(&PageAction::FollowSchedule { radiator: name.clone() }))
+                    (action_field(&PageAction::FollowSchedule { radiator: name.clone() }))
                     button disabled[!scene.home.quorum] { (scene.say(Word::BackToSchedule)) }
                 }
             }

@@ -7,7 +7,7 @@ use super::scene::title;
 use super::translations::Word;
 use super::widgets::icon;
 use maud::{Html, html};
-use thermidor_api::page::action::DeedReport;
+use thermidor_api::page::action::ActionReport;
 use thermidor_api::page::view::HomeView;
 use thermidor_api::store::{AppOrder, StoreListing, StoreOffer, StoreQuestion};
 
@@ -84,7 +84,7 @@ pub fn form(
     view: &HomeView,
     offer: &StoreOffer,
     order: &AppOrder,
-    plan: Option<&DeedReport>,
+    plan: Option<&ActionReport>,
     locale: &Locale,
 ) -> Html {
     let id = &offer.app.id;
@@ -116,7 +116,7 @@ pub fn form(
     for_admin(view, &offer.app.title, Word::Apps, locale, content)
 }
 
-pub fn added(view: &HomeView, offer: &StoreOffer, report: &DeedReport, locale: &Locale) -> Html {
+pub fn added(view: &HomeView, offer: &StoreOffer, report: &ActionReport, locale: &Locale) -> Html {
     let content = html! {
         section.card {
             h2 { @if report.has_ended { "The app is added" } @else { "The home is still adding the app" } }
@@ -129,7 +129,13 @@ pub fn added(view: &HomeView, offer: &StoreOffer, report: &DeedReport, locale: &
 }
 
 /// The screen that removes an app: first the plan, then what was done.
-pub fn removal(view: &HomeView, name: &str, report: &DeedReport, is_applied: bool, locale: &Locale) -> Html {
+pub fn removal(
+    view: &HomeView,
+    name: &str,
+    report: &ActionReport,
+    is_applied: bool,
+    locale: &Locale,
+) -> Html {
     let heading = match (is_applied, report.has_ended) {
         (false, true) => "The plan",
         (false, false) => "The plan is taking too long. Try again in a minute.",

@@ -47,15 +47,15 @@ pub(super) fn sentence(text: &str) -> Html {
 }
 
 /// Renders the hidden field with a form's action, which the form's other fields can fill in.
-pub(super) fn deed_field(deed: &PageAction) -> Html {
-    html! { input type="hidden" name="deed" value=(serde_json::json!(deed)); }
+pub(super) fn action_field(action: &PageAction) -> Html {
+    html! { input type="hidden" name="deed" value=(serde_json::json!(action)); }
 }
 
 /// An admin's button, with its command.
-pub(super) fn action(scene: &Scene<'_>, label: &str, deed: &PageAction) -> Html {
+pub(super) fn action(scene: &Scene<'_>, label: &str, action: &PageAction) -> Html {
     // These actions take something away from everybody or replace data, so the script asks first.
     let is_drastic = matches!(
-        deed,
+        action,
         PageAction::Stop { .. }
             | PageAction::Off { .. }
             | PageAction::Update { .. }
@@ -66,22 +66,22 @@ pub(super) fn action(scene: &Scene<'_>, label: &str, deed: &PageAction) -> Html 
             | PageAction::UndoRestore { .. }
             | PageAction::Revoke { .. }
     );
-    let question = is_drastic.then(|| format!("{label}?\n\n{}", deed.command()));
+    let question = is_drastic.then(|| format!("{label}?\n\n{}", action.command()));
 
     html! {
         form.action method="post" action="/do" data-ask=[question] {
-            (deed_field(deed)) (button(scene, label, deed)) code { (deed.command()) }
+            (action_field(action)) (button(scene, label, action)) code { (action.command()) }
         }
     }
 }
 
-/// A button after fields that fill its deed in. It shows no command, which would have placeholders.
-pub(super) fn action_with(scene: &Scene<'_>, label: &str, deed: &PageAction, fields: Html) -> Html {
-    html! { form.action method="post" action="/do" { (deed_field(deed)) (fields) (button(scene, label, deed)) } }
+/// A button after fields that fill its action in. It shows no command, which would have placeholders.
+pub(super) fn action_with(scene: &Scene<'_>, label: &str, action: &PageAction, fields: Html) -> Html {
+    html! { form.action method="post" action="/do" { (action_field(action)) (fields) (button(scene, label, action)) } }
 }
 
-fn button(scene: &Scene<'_>, label: &str, deed: &PageAction) -> Html {
-    html! { button disabled[deed.is_change() && !scene.home.quorum] { (label) } }
+fn button(scene: &Scene<'_>, label: &str, action: &PageAction) -> Html {
+    html! { button disabled[action.is_change() && !scene.home.quorum] { (label) } }
 }
 
 /// Why the buttons are disabled, if they are.

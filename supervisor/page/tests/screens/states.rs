@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use thermidor_api::CommandError;
 use thermidor_api::history::HistoryPoint;
-use thermidor_api::page::action::DeedReport;
+use thermidor_api::page::action::ActionReport;
 use thermidor_api::page::logins::{LoginList, PageInvitation};
 use thermidor_api::page::view::{AppKind, HomeView, MailboxView};
 use thermidor_api::page::{Right, SiteCertificates, SiteFacts, Viewer, YamlDraft};
@@ -490,7 +490,7 @@ impl StoredHome {
     ) {
         let draft = YamlDraft { revision: u64::from(!self.yaml.is_empty()), text: self.yaml.clone() };
         let output = self.text("salon: target 20 → 21");
-        let plan = DeedReport { command: "thermidor edit".into(), output, has_ended: true, error: None };
+        let plan = ActionReport { command: "thermidor edit".into(), output, has_ended: true, error: None };
         let invitation = PageInvitation {
             secret: "a".repeat(43),
             role: PageRole::Family,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use thermidor_api::CommandError;
 use thermidor_api::events::Wording;
-use thermidor_api::page::action::{DeedReport, PageAction, SPANS_MAX};
+use thermidor_api::page::action::{ActionReport, PageAction, SPANS_MAX};
 use thermidor_api::page::{Right, Viewer};
 use thermidor_host::paths::Paths;
 use thermidor_model::event::PageEvent;
@@ -104,7 +104,7 @@ pub(super) async fn run(
     viewer: Viewer,
     action: PageAction,
     permit: OwnedSemaphorePermit,
-) -> Result<DeedReport, CommandError> {
+) -> Result<ActionReport, CommandError> {
     let action = authorize(&node.state().borrow(), &viewer, action)?;
     let command = action.command();
     let output = Arc::new(Mutex::new(Vec::new()));
@@ -141,7 +141,7 @@ pub(super) async fn run(
 
     let output =
         if is_shown { String::from_utf8_lossy(&output.lock()).trim_end().to_owned() } else { String::new() };
-    Ok(DeedReport { command, output, has_ended: ended.is_some(), error: ended.and_then(Result::err) })
+    Ok(ActionReport { command, output, has_ended: ended.is_some(), error: ended.and_then(Result::err) })
 }
 
 /// Records an event that says who has done something. The response does not wait for that.

@@ -265,11 +265,11 @@ impl CallHandler {
                     text: text.map_err(|error| CommandError::new(error.to_string()))?,
                 })
             }
-            PageRequest::Act { deed, reply } => {
+            PageRequest::Act { action, reply } => {
                 let permits =
-                    if deed.needs() == Right::Heat { &self.family_commands } else { &self.other_commands };
+                    if action.needs() == Right::Heat { &self.family_commands } else { &self.other_commands };
                 let permit = permits.clone().try_acquire_owned().map_err(|_| actions::too_many())?;
-                reply.with(actions::run(node, paths, viewer, deed, permit).await?)
+                reply.with(actions::run(node, paths, viewer, action, permit).await?)
             }
             PageRequest::Changes(_) | PageRequest::Relay { .. } => {
                 Err(CommandError::new("this call has several answers"))

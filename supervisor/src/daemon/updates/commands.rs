@@ -42,8 +42,8 @@ impl Updates {
                 reply.with(self.check(service, skips_backup).await?)
             }
             UpdateRequest::Show { service, reply } => reply.with(update_line(state, &service)),
-            UpdateRequest::Begin { service, wish, reply } => {
-                let begun = self.order(&service, UpdateOrder::Begin { options: wish }).await?;
+            UpdateRequest::Begin { service, options, reply } => {
+                let begun = self.order(&service, UpdateOrder::Begin { options }).await?;
                 reply.with(begun.ok_or_else(|| no_update(&service))?)
             }
             UpdateRequest::Cancel { service, reply } => {

@@ -52,10 +52,10 @@ struct Judge {
 
 impl Judge {
     /// `passed` is the time since the switch.
-    fn new(wish: &UpdateOptions, passed: Duration) -> Self {
-        let timeout = Duration::from_secs(wish.timeout_s);
+    fn new(options: &UpdateOptions, passed: Duration) -> Self {
+        let timeout = Duration::from_secs(options.timeout_s);
         let timeout = timeout.saturating_sub(passed).max(TAKEOVER_TIMEOUT_MIN.min(timeout));
-        let wait = Duration::from_secs(wish.wait_s);
+        let wait = Duration::from_secs(options.wait_s);
         Self {
             wait,
             timeout,
@@ -277,8 +277,8 @@ mod tests {
 
     /// The second of the verdict and whether it is good, with 60 s to wait and 600 s to become healthy.
     fn verdict(passed_s: u64, seen: impl Fn(u64) -> Wellness) -> (u64, bool) {
-        let wish = UpdateOptions { changes: Default::default(), wait_s: 60, timeout_s: 600 };
-        let mut judge = Judge::new(&wish, Duration::from_secs(passed_s));
+        let options = UpdateOptions { changes: Default::default(), wait_s: 60, timeout_s: 600 };
+        let mut judge = Judge::new(&options, Duration::from_secs(passed_s));
         let at = |s| Some((s, judge.verdict(seen(s), Duration::from_secs(s))? == StageResult::Done));
         (0..1000).find_map(at).unwrap()
     }
@@ -327,8 +327,8 @@ mod tests {
 
     #[test]
     fn what_cannot_be_watched_does_not_go_back() {
-        let wish = UpdateOptions { changes: Default::default(), wait_s: 60, timeout_s: 600 };
-        let mut judge = Judge::new(&wish, Duration::ZERO);
+        let options = UpdateOptions { changes: Default::default(), wait_s: 60, timeout_s: 600 };
+        let mut judge = Judge::new(&options, Duration::ZERO);
         let mut at = |s| judge.verdict(Wellness::Unseen("no engine".into()), Duration::from_secs(s));
         assert_eq!(at(659), None);
         assert!(matches!(at(660), Some(StageResult::Unjudged(_))));

@@ -171,8 +171,8 @@ impl Upgrades {
             UpgradeStep::Receive { offset, reply, .. } => {
                 reply.with(spawn_blocking(move || receive(&this.paths, offset, &part)).await??)?
             }
-            UpgradeStep::Install { hash, patience_s, left_out, reply } => {
-                spawn_blocking(move || order_installation(&this.paths, &hash, patience_s, left_out))
+            UpgradeStep::Install { hash, stop_timeout_s, left_out, reply } => {
+                spawn_blocking(move || order_installation(&this.paths, &hash, stop_timeout_s, left_out))
                     .await??;
                 self.wake.notify_one();
                 reply.with(())?

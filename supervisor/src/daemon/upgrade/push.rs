@@ -139,7 +139,7 @@ impl Upgrades {
         }
         let install = Install {
             hash: package.hash.clone(),
-            patience_s: staging::STOP_TIMEOUT_S,
+            stop_timeout_s: staging::STOP_TIMEOUT_S,
             left_out: BTreeSet::new(),
         };
         self.request(member, install).await

@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn the_latency_wished_for_follows_the_loop_file_and_the_network() {
+    fn the_target_latency_follows_the_loop_file_and_the_network() {
         assert_eq!(aim(Measure::FsyncP50, &report()), Some(Bound::AtMost(1.5 * 2.0 + 0.1)));
     }
 

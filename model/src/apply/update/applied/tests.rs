@@ -128,8 +128,8 @@ fn the_old_version_runs_until_the_image_is_there_and_the_new_one_starts_after_th
 fn the_orders_of_apply_count_also_if_the_snapshot_was_quicker() {
     let mut state = trying();
     done(&mut state, order(WATCH));
-    let wish = &state.updates[&mail()].options;
-    assert_eq!((wish.wait_s, wish.timeout_s), (5, 50));
+    let options = &state.updates[&mail()].options;
+    assert_eq!((options.wait_s, options.timeout_s), (5, 50));
 
     let mut state = trying();
     done(&mut state, order(UpdateOrder::Waive));

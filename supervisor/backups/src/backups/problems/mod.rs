@@ -24,7 +24,7 @@ pub fn backup_statuses(state: &State) -> (Vec<ServiceBackupStatus>, Vec<Problem>
     let known = turns::sharing_test_restores(state, complete_records(state));
     let all_schedules = wanted_backups(state);
     let schedules = turns::without_away_disks(state, all_schedules.clone());
-    let review = Review { state, known: &known, wishes: &schedules, now };
+    let review = Review { state, known: &known, schedules: &schedules, now };
 
     let mut problems = Vec::new();
     for name in state.friends_and_places() {
@@ -84,7 +84,7 @@ struct Review<'a> {
     state: &'a State,
     known: &'a Records,
     /// The wanted backups, without the disks that are away in turn.
-    wishes: &'a [BackupSchedule],
+    schedules: &'a [BackupSchedule],
     now: UnixMs,
 }
 
@@ -97,7 +97,7 @@ impl Review<'_> {
 
     /// Returns one problem for all backups that fail at a place.
     fn failing_place(&self, place: &HomeName) -> Option<Problem> {
-        let there = self.wishes.iter().filter(|schedule| schedule.friends.contains(place));
+        let there = self.schedules.iter().filter(|schedule| schedule.friends.contains(place));
         let there =
             there.filter(|schedule| !turns::may_have_been_swapped(self.state, &schedule.subject, place));
         let failing: Vec<_> = there

@@ -20,21 +20,21 @@ pub fn restore_part(
 ) -> Result<(), CommandError> {
     let state: State = client::call(paths, request::State)?;
     let part = for_restore(paths, &state, service, part)?;
-    let mut wish = RestoreOptions {
+    let mut options = RestoreOptions {
         path: Some(state.path_of_part(service, &part).map_err(|e| CommandError::new(e.problem().text))?),
         ..RestoreOptions::default()
     };
     match as_of {
-        Some(time) => wish.as_of_s = Some(moment_s(time).map_err(|error| in_field("as_of", error))?),
+        Some(time) => options.as_of_s = Some(moment_s(time).map_err(|error| in_field("as_of", error))?),
         None => {
             let since_s = deleted_since.map(past_start_s).transpose();
-            wish.deleted_since_s = since_s.map_err(|error| in_field("deleted_since", error))?;
+            options.deleted_since_s = since_s.map_err(|error| in_field("deleted_since", error))?;
         }
     }
 
-    let find = request::FindBackup { service: service.clone(), wish: wish.clone() };
+    let find = request::FindBackup { service: service.clone(), options: options.clone() };
     client::wait_for(paths, find).map_err(without_commands)?;
-    carry_out(paths, service, RestoreRequest::Begin { wish })
+    carry_out(paths, service, RestoreRequest::Begin { options })
 }
 
 /// Sends a request, and waits until the restore has ended or makes no progress.

@@ -10,11 +10,14 @@ use thermidor_model::{ServiceName, State};
 pub fn before_restore(state: &State, service: &ServiceName, ask: &RestoreRequest) -> Option<String> {
     let boxes = state.mailboxes(service)?;
     let restore = state.restores.get(service);
-    let replaces_all = |wish: &RestoreOptions| {
-        wish.path.is_none() && wish.deleted_since_s.is_none() && !state.adds_to_new_data(service, wish)
+    let replaces_all = |options: &RestoreOptions| {
+        options.path.is_none()
+            && options.deleted_since_s.is_none()
+            && !state.adds_to_new_data(service, options)
     };
-    let has_mail = |wish: &RestoreOptions| {
-        wish.path
+    let has_mail = |options: &RestoreOptions| {
+        options
+            .path
             .as_ref()
             .is_none_or(|path| Path::new(path).starts_with(&boxes) || Path::new(&boxes).starts_with(path))
     };
@@ -23,15 +26,17 @@ pub fn before_restore(state: &State, service: &ServiceName, ask: &RestoreRequest
         (RestoreRequest::Begin { .. }, Some(RestoreStage::Filling { held: true })) => {
             Some(before_loss("the backup"))
         }
-        (RestoreRequest::Begin { wish }, None | Some(RestoreStage::Filling { .. })) if replaces_all(wish) => {
+        (RestoreRequest::Begin { options }, None | Some(RestoreStage::Filling { .. }))
+            if replaces_all(options) =>
+        {
             Some(format!(
                 "Phones and mail programs will drop the mail, events and contacts that are newer than this backup. The \
                  home sets them aside, and `thermidor restore {service} --undo` brings them back. To keep them, and only \
                  add the messages that are missing, restore with `--path {boxes}` instead."
             ))
         }
-        (RestoreRequest::Begin { wish }, None | Some(RestoreStage::Filling { .. }))
-            if wish.replace && has_mail(wish) =>
+        (RestoreRequest::Begin { options }, None | Some(RestoreStage::Filling { .. }))
+            if options.replace && has_mail(options) =>
         {
             Some(format!(
                 "Phones and mail programs will drop the mail there that is newer than this backup. The home sets it \
@@ -75,7 +80,8 @@ mod tests {
     #[test]
     fn only_a_request_that_takes_mail_away_from_devices_has_a_warning() {
         let mut state = serving_home(3, 1);
-        let warning = |state: &State, wish| before_restore(state, &mail(), &RestoreRequest::Begin { wish });
+        let warning =
+            |state: &State, options| before_restore(state, &mail(), &RestoreRequest::Begin { options });
         let all = RestoreOptions::default;
         assert_eq!(warning(&state, all()), None, "any service may be called mail");
         state.declared.as_mut().unwrap().spec.services.insert(mail(), mail_on(box_volume()));

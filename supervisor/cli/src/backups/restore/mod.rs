@@ -112,7 +112,7 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
         }
         None => args.path,
     };
-    let wish = RestoreOptions {
+    let options = RestoreOptions {
         from: args.from,
         snapshot: args.snapshot,
         as_of_s,
@@ -126,7 +126,7 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
     if let Some(dir) = args.to {
         let dir =
             std::path::absolute(&dir).map_err(|e| CommandError::new(format!("{}: {e}", dir.display())))?;
-        return restore_into_folder(paths, service, wish, dir);
+        return restore_into_folder(paths, service, options, dir);
     }
 
     let mut is_source_unknown = false;
@@ -137,8 +137,8 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
     } else if args.cancel {
         RestoreRequest::Cancel
     } else {
-        is_source_unknown = !announce(paths, &service, args.part.as_deref(), &wish)?;
-        RestoreRequest::Begin { wish }
+        is_source_unknown = !announce(paths, &service, args.part.as_deref(), &options)?;
+        RestoreRequest::Begin { options }
     };
 
     let before: State = client::call(paths, request::State)?;
@@ -234,7 +234,7 @@ pub(crate) fn mention_undecided(state: &State, service: &ServiceName) {
 
 /// Follows a restore of all files that the home has begun since `before`.
 pub(crate) fn follow_whole(paths: &Paths, service: &ServiceName, before: &State) -> Result<(), CommandError> {
-    let ask = RestoreRequest::Begin { wish: RestoreOptions::default() };
+    let ask = RestoreRequest::Begin { options: RestoreOptions::default() };
     wait_until_visible(paths, service, &ask, before)?;
     follow(paths, service, &ask, before)
 }
@@ -242,18 +242,18 @@ pub(crate) fn follow_whole(paths: &Paths, service: &ServiceName, before: &State)
 /// Whether a request begins a restore that takes away all data that a service is using. The home refuses one while
 /// another restore is changing files.
 fn replaces_everything(state: &State, service: &ServiceName, ask: &RestoreRequest) -> bool {
-    let RestoreRequest::Begin { wish } = ask else { return false };
+    let RestoreRequest::Begin { options } = ask else { return false };
     let stage = state.restores.get(service).map(|restore| restore.stage);
     let may_begin =
         matches!(stage, None | Some(RestoreStage::Filling { held: false } | RestoreStage::Swapped));
-    let merges_mailboxes = state.mailboxes(service).is_some() && state.adds_to_new_data(service, wish);
-    may_begin && wish.path.is_none() && wish.deleted_since_s.is_none() && !merges_mailboxes
+    let merges_mailboxes = state.mailboxes(service).is_some() && state.adds_to_new_data(service, options);
+    may_begin && options.path.is_none() && options.deleted_since_s.is_none() && !merges_mailboxes
 }
 
 /// Returns the message for a request that has taken the place of a restore that was still waiting.
 fn replaced_text(before: &State, service: &ServiceName, ask: &RestoreRequest) -> Option<String> {
-    let RestoreRequest::Begin { wish } = ask else { return None };
-    let waiting = before.fetching_restore(service).filter(|waiting| waiting.options != *wish)?;
+    let RestoreRequest::Begin { options } = ask else { return None };
+    let waiting = before.fetching_restore(service).filter(|waiting| waiting.options != *options)?;
     let part = before.restored_part(service, &waiting.options);
     Some(format!("This takes the place of the earlier restore of {part}, which had not ended."))
 }
@@ -335,20 +335,20 @@ fn end_text(
 ) -> Result<String, CommandError> {
     let earlier = before.restores.get(service);
     Ok(match (ask, earlier) {
-        (RestoreRequest::Begin { wish }, _) => {
+        (RestoreRequest::Begin { options }, _) => {
             let end = now.last_restore_event(service).map(Wording::of);
             let end = end.unwrap_or_else(|| Wording::new(format!("The restore of {service} has ended")));
             if now.impossible_restore(service).is_some() {
                 return Err(CommandError { hint: end.advice, ..CommandError::new(end.text) });
             }
-            match wish.deleted_since_s {
+            match options.deleted_since_s {
                 Some(_) => {
                     format!("{end}. If you miss more, an earlier `--deleted-since` looks further back")
                 }
-                None if wish.merges() => {
+                None if options.merges() => {
                     let kept = match now.releasable_backups(service).last() {
                         Some(kept)
-                            if wish.snapshot.is_none()
+                            if options.snapshot.is_none()
                                 && let Some(newest) = &kept.newest =>
                         {
                             let id = &newest.snapshot;
@@ -392,16 +392,16 @@ fn announce(
     paths: &Paths,
     service: &ServiceName,
     part: Option<&str>,
-    wish: &RestoreOptions,
+    options: &RestoreOptions,
 ) -> Result<bool, CommandError> {
-    let request = request::FindBackup { service: service.clone(), wish: wish.clone() };
+    let request = request::FindBackup { service: service.clone(), options: options.clone() };
     let Some(FoundBackup { source, files, bytes, remark }) = client::wait_for(paths, request)? else {
         return Ok(false);
     };
 
     let what =
-        part.or(wish.path.as_deref()).map_or(service.to_string(), |part| format!("{part} of {service}"));
-    match wish.deleted_since_s {
+        part.or(options.path.as_deref()).map_or(service.to_string(), |part| format!("{part} of {service}"));
+    match options.deleted_since_s {
         Some(since_s) => eprintln!(
             "Restoring what was deleted from {what} since {}, from {source} and those before it{remark}.",
             local_time(since_s * 1000)
@@ -500,10 +500,10 @@ fn follow(
 fn restore_into_folder(
     paths: &Paths,
     service: ServiceName,
-    wish: RestoreOptions,
+    options: RestoreOptions,
     dir: PathBuf,
 ) -> Result<(), CommandError> {
-    let done = client::follow(paths, request::RestoreTo { service, wish, dir }, None, |text| {
+    let done = client::follow(paths, request::RestoreTo { service, options, dir }, None, |text| {
         eprintln!("{text}");
         true
     })?;
@@ -578,7 +578,7 @@ mod tests {
 
     #[test]
     fn a_state_from_before_the_request_is_not_followed() {
-        let begin = RestoreRequest::Begin { wish: RestoreOptions::default() };
+        let begin = RestoreRequest::Begin { options: RestoreOptions::default() };
         let filling = state_with(1, FILLING, 0);
         let swapped = state_with(1, RestoreStage::Swapped, 0);
         let mut ended = state_with(2, FILLING, 0);
@@ -616,7 +616,8 @@ mod tests {
 
     #[test]
     fn only_a_restore_of_everything_needs_a_yes() {
-        let asks = |state: &State, wish| replaces_everything(state, &mail(), &RestoreRequest::Begin { wish });
+        let asks =
+            |state: &State, options| replaces_everything(state, &mail(), &RestoreRequest::Begin { options });
         let all = RestoreOptions::default;
         assert!(asks(&State::default(), all()) && asks(&state_with(1, FILLING, 0), all()));
         assert!(!asks(&State::default(), RestoreOptions { path: Some("box/a".into()), ..all() }));

@@ -283,7 +283,7 @@ impl UpgradedMember<'_> {
 
         let hash = package.hash.clone();
         let left_out = left_out.clone();
-        self.ask(Install { hash, patience_s: timeout.as_secs(), left_out })
+        self.ask(Install { hash, stop_timeout_s: timeout.as_secs(), left_out })
             .map_err(|e| stopped(e.to_string()))?;
         let software = self.wait_for_apt().ok_or_else(|| stopped("apt does not end".into()))?;
         match plan::failure(&software) {

@@ -105,11 +105,12 @@ mod tests {
                 write_record(&root, &name, &record).unwrap();
             }
 
-            let wish = RestoreOptions { path: path.map(String::from), replace: true, ..Default::default() };
+            let options =
+                RestoreOptions { path: path.map(String::from), replace: true, ..Default::default() };
             let friend = "alice".parse().unwrap();
             let snapshot = "0123abcd".into();
             let source = Some(RestoreSource { friend, snapshot, made_ms: 10 * DAY_MS, remarks: Vec::new() });
-            let restore = Restore { stage, source, ..Restore::new(1, wish, false, 0) };
+            let restore = Restore { stage, source, ..Restore::new(1, options, false, 0) };
             repeat_restored_jobs(dir.path(), &["migrate".to_owned()].into(), &restore).unwrap();
 
             let record = read_record::<Option<JobRecord>>(&root, &name).unwrap().expect(what);
