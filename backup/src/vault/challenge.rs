@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_blob_hashed_in_pieces_gives_the_same_answer() {
+    fn a_blob_hashed_in_chunks_gives_the_same_answer() {
         let mut random = rand::rng();
         for size in [0, 1, 64, 5000, 3_000_000] {
             let content: Vec<u8> = (0..size).map(|n: u64| (n * n / 7) as u8).collect();

@@ -42,7 +42,7 @@ async fn a_request_to_hold_mail_is_kept_only_if_that_is_agreed_and_it_is_sound()
     let order = HoldOrder {
         hostname: "mail.bob.example".into(),
         mailbox: "0".repeat(32),
-        piece_bytes: 4096,
+        chunk_bytes: 4096,
         domains: ["bob.example".to_owned()].into(),
         recipients: ["a".repeat(64)].into(),
     };

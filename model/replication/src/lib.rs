@@ -223,8 +223,8 @@ pub struct Rules {
     pub revisit_written: bool,
     /// The number of a checkpoint's step counts only for the extents that this step has reached.
     pub revisit_by_step: bool,
-    /// A write to an extent that waits for its copy adds its pieces to that copy.
-    pub copy_written_pieces: bool,
+    /// A write to an extent that waits for its copy adds its chunks to that copy.
+    pub copy_written_chunks: bool,
 }
 
 impl Default for Rules {
@@ -261,7 +261,7 @@ impl Default for Rules {
             sync_checkpoint: true,
             revisit_written: true,
             revisit_by_step: true,
-            copy_written_pieces: true,
+            copy_written_chunks: true,
         }
     }
 }

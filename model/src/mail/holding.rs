@@ -33,7 +33,8 @@ pub struct HoldOrder {
     pub hostname: String,
     /// The local part of the address at that server that takes sealed messages.
     pub mailbox: String,
-    pub piece_bytes: u64,
+    #[serde(rename = "piece_bytes")]
+    pub chunk_bytes: u64,
     pub domains: BTreeSet<String>,
     /// For each address, the SHA-256 of the mailbox, a blank and the address. A catch-all has the address `@domain`.
     pub recipients: BTreeSet<String>,
@@ -41,9 +42,9 @@ pub struct HoldOrder {
 
 impl HoldOrder {
     pub fn fingerprint(&self) -> String {
-        let Self { hostname, mailbox, piece_bytes, domains, recipients } = self;
+        let Self { hostname, mailbox, chunk_bytes, domains, recipients } = self;
         let entries: Vec<&str> = domains.iter().chain(recipients).map(String::as_str).collect();
-        let text = format!("{hostname} {mailbox} {piece_bytes} {}", entries.join(" "));
+        let text = format!("{hostname} {mailbox} {chunk_bytes} {}", entries.join(" "));
         blake3::hash(text.as_bytes()).to_hex().to_string()
     }
 
@@ -56,7 +57,7 @@ impl HoldOrder {
         let is_sound = self.domains.iter().chain([&self.hostname]).all(|name| is_plain_name(name))
             && is_hex(&self.mailbox, 32)
             && self.recipients.iter().all(|hash| is_hex(hash, 64))
-            && CHUNK_BYTES.contains(&self.piece_bytes);
+            && CHUNK_BYTES.contains(&self.chunk_bytes);
         if is_sound { Ok(()) } else { Err(HoldRequestError::Malformed) }
     }
 }
@@ -257,7 +258,7 @@ mod tests {
         HoldOrder {
             hostname: "mail.alpes.example".into(),
             mailbox: "0".repeat(32),
-            piece_bytes: 4096,
+            chunk_bytes: 4096,
             domains: domains.iter().map(|domain| domain.to_string()).collect(),
             recipients: ["a".repeat(64)].into(),
         }
@@ -300,7 +301,7 @@ mod tests {
             with(order(&["a.example\n"])),
             with(HoldOrder { hostname: "a.example:25,exec=x".into(), ..order(&[]) }),
             with(HoldOrder { mailbox: "a b".into(), ..order(&[]) }),
-            with(HoldOrder { piece_bytes: 0, ..order(&[]) }),
+            with(HoldOrder { chunk_bytes: 0, ..order(&[]) }),
         ] {
             assert!(bad.check().is_err(), "{bad:?}");
         }

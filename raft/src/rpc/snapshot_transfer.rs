@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn snapshot_pieces_are_accepted_only_in_order() {
+    fn snapshot_chunks_are_accepted_only_in_order() {
         let mut incoming_snapshots = IncomingSnapshots::default();
         assert!(
             incoming_snapshots.add_chunk(1, encode_chunk(&head(0, 6), b"abc").unwrap()).unwrap().is_none()

@@ -105,8 +105,8 @@ impl MailRoutes<'_> {
         // Each domain maps to the friend for whom it is held, or to `None` while it is not accepted.
         let mut domains: BTreeMap<&str, Option<&HomeName>> = BTreeMap::new();
         for (friend, held) in &holding.holds_for {
-            let HoldOrder { hostname, mailbox, piece_bytes, recipients, .. } = &held.order;
-            add_line(files, "hold-homes", &format!("{friend} {hostname} {mailbox} {piece_bytes} {ROOM_KIB}"));
+            let HoldOrder { hostname, mailbox, chunk_bytes, recipients, .. } = &held.order;
+            add_line(files, "hold-homes", &format!("{friend} {hostname} {mailbox} {chunk_bytes} {ROOM_KIB}"));
             files.entry("hold-domains".to_owned()).or_default();
             for hash in recipients {
                 add_line(files, "hold-recipients", &format!("{friend} {hash}"));
@@ -178,7 +178,7 @@ pub fn hold_request(settings: &MailSpec, addresses: &BTreeSet<String>, keys: &st
         hostname: settings.hostname.clone(),
         mailbox,
         // Base64 adds a good third.
-        piece_bytes: (settings.message_max_bytes / 2).clamp(*CHUNK_BYTES.start(), *CHUNK_BYTES.end()),
+        chunk_bytes: (settings.message_max_bytes / 2).clamp(*CHUNK_BYTES.start(), *CHUNK_BYTES.end()),
         domains: settings.all_domains().map(str::to_owned).collect(),
         recipients,
     };

@@ -263,7 +263,7 @@ impl Disk {
         }
     }
 
-    /// Hashes the pieces of these extents.
+    /// Hashes the chunks of these extents.
     pub fn hash(
         &self,
         extents: Vec<u64>,
@@ -286,7 +286,7 @@ impl Disk {
         hashes
     }
 
-    /// Finds the pieces in which extents of the image differ from a replica's, by their hashes.
+    /// Finds the chunks in which extents of the image differ from a replica's, by their hashes.
     pub fn compare(
         &self,
         ours: LocalHashes,
@@ -296,7 +296,7 @@ impl Disk {
         self.queue(HASH_QUEUE, move |image| {
             let mut ours = std::mem::take(&mut *ours.0.lock());
             let differing = theirs.iter().map(|(extent, theirs)| match ours.remove(extent) {
-                Some(ours) => (*extent, image.differing_pieces(*extent, ours, theirs)),
+                Some(ours) => (*extent, image.differing_chunks(*extent, ours, theirs)),
                 None => (*extent, Chunks::ALL),
             });
             respond(differing.collect());

@@ -49,7 +49,8 @@ pub enum LiveOrder {
     Stage {
         upload: u64,
         step: u64,
-        pieces: Vec<StagedChunk>,
+        #[serde(rename = "pieces")]
+        chunks: Vec<StagedChunk>,
     },
     /// Moves entries to their places. A file that is no longer staged was placed before, and the app may have consumed it.
     Place {
@@ -88,7 +89,8 @@ pub enum LiveResponse {
         next: Option<u64>,
     },
     /// The bytes of each chunk, or `None` if its file has changed since it was listed.
-    Pieces(Vec<Option<SharedBytes>>),
+    #[serde(rename = "pieces")]
+    Chunks(Vec<Option<SharedBytes>>),
     Head(Vec<u8>),
     IsStopped(bool),
     /// Whether each entry was placed. If not, something unexpected is in its place, and stays.

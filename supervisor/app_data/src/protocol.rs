@@ -38,7 +38,11 @@ pub enum CopyOrder {
     /// Creates these entries: [`CopyResponse::Files`].
     Offer(Vec<OfferedEntry>),
     /// Hashes the chunks of a file with these offsets and lengths: [`CopyResponse::Hashes`].
-    Hash { path: RawPath, pieces: Vec<(u64, u64)> },
+    Hash {
+        path: RawPath,
+        #[serde(rename = "pieces")]
+        chunks: Vec<(u64, u64)>,
+    },
     /// Writes these chunks, whose bytes follow the request.
     Write(Vec<FileChunk>),
     /// Makes everything durable that was written, and only then gives these entries their attributes.

@@ -78,7 +78,7 @@ pub fn send(
         offers: Vec::new(),
         offered: Vec::new(),
         offer_bytes: 0,
-        pieces: Vec::new(),
+        chunks: Vec::new(),
         bytes: Vec::new(),
         chunk_bytes: 0,
         seals: Vec::new(),
@@ -105,7 +105,7 @@ struct CopyPass<'a> {
     /// The entries that are written and sealed once those offers are answered.
     offered: Vec<SourceEntry>,
     offer_bytes: usize,
-    pieces: Vec<FileChunk>,
+    chunks: Vec<FileChunk>,
     bytes: Vec<u8>,
     chunk_bytes: usize,
     seals: Vec<SealedEntry>,
@@ -281,9 +281,9 @@ impl CopyPass<'_> {
     ) -> anyhow::Result<()> {
         let mut present = Vec::new();
         if compares && !read.is_empty() {
-            let pieces = read.iter().map(|(offset, bytes)| (*offset, bytes.len() as u64)).collect();
+            let chunks = read.iter().map(|(offset, bytes)| (*offset, bytes.len() as u64)).collect();
             let CopyResponse::Hashes(hashes) =
-                self.to.ask(CopyOrder::Hash { path: RawPath::of(path), pieces }, &[])?
+                self.to.ask(CopyOrder::Hash { path: RawPath::of(path), chunks }, &[])?
             else {
                 bail!("the radiator has not said what it has of {}", path.display());
             };
@@ -302,7 +302,7 @@ impl CopyPass<'_> {
 
     /// Adds a chunk to the batch. Without `bytes` the chunk is a hole.
     fn write(&mut self, path: &Path, offset: u64, length: u64, bytes: Option<&[u8]>) -> anyhow::Result<()> {
-        self.pieces.push(FileChunk { path: RawPath::of(path), offset, length, is_hole: bytes.is_none() });
+        self.chunks.push(FileChunk { path: RawPath::of(path), offset, length, is_hole: bytes.is_none() });
         let bytes = bytes.unwrap_or_default();
         self.bytes.extend_from_slice(bytes);
         self.chunk_bytes += weight(path) + bytes.len();
@@ -318,8 +318,8 @@ impl CopyPass<'_> {
     }
 
     fn send_chunks(&mut self) -> anyhow::Result<()> {
-        if !self.pieces.is_empty() {
-            self.to.ask(CopyOrder::Write(take(&mut self.pieces)), &self.bytes)?;
+        if !self.chunks.is_empty() {
+            self.to.ask(CopyOrder::Write(take(&mut self.chunks)), &self.bytes)?;
         }
         self.bytes.clear();
         self.chunk_bytes = 0;

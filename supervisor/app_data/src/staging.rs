@@ -49,22 +49,22 @@ pub fn handle_order(
             }
             Ok(CopyResponse::Files(copies))
         }
-        CopyOrder::Hash { path, pieces } => {
+        CopyOrder::Hash { path, chunks } => {
             let file = staging()?.file(path.as_path(), false).with_context(|| unwritable(path.as_path()))?;
             let mut hashes = Vec::new();
-            for (offset, length) in pieces {
+            for (offset, length) in chunks {
                 ensure!(length <= MESSAGE_MAX as u64, "a piece of {length} bytes is too large");
                 hashes.push(blake3::hash(&read_chunk(&file, offset, length)?).to_hex().to_string());
             }
             Ok(CopyResponse::Hashes(hashes))
         }
-        CopyOrder::Write(pieces) => {
+        CopyOrder::Write(chunks) => {
             let staging = staging()?;
             let mut rest = bytes;
-            for piece in &pieces {
-                let length = if piece.is_hole { 0 } else { usize::try_from(piece.length)? };
+            for chunk in &chunks {
+                let length = if chunk.is_hole { 0 } else { usize::try_from(chunk.length)? };
                 let (now, later) = rest.split_at_checked(length).context("the request lacks bytes")?;
-                write(&staging, piece, now).with_context(|| unwritable(piece.path.as_path()))?;
+                write(&staging, chunk, now).with_context(|| unwritable(chunk.path.as_path()))?;
                 rest = later;
             }
             Ok(CopyResponse::Done)
@@ -166,11 +166,11 @@ fn create_file(
     }
 }
 
-fn write(staging: &OpenFolder, piece: &FileChunk, bytes: &[u8]) -> io::Result<()> {
-    let file = staging.file(piece.path.as_path(), true)?;
-    if !piece.is_hole {
-        return file.write_all_at(bytes, piece.offset);
+fn write(staging: &OpenFolder, chunk: &FileChunk, bytes: &[u8]) -> io::Result<()> {
+    let file = staging.file(chunk.path.as_path(), true)?;
+    if !chunk.is_hole {
+        return file.write_all_at(bytes, chunk.offset);
     }
     let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-    Ok(rustix::fs::fallocate(&file, hole, piece.offset, piece.length)?)
+    Ok(rustix::fs::fallocate(&file, hole, chunk.offset, chunk.length)?)
 }

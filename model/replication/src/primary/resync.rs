@@ -358,7 +358,7 @@ impl Primary {
 
         // The resync will bring these extents anyway. It only has to include the chunks that this write changes.
         if op.extents().all(|extent| stream.lacks(extent)) {
-            if self.rules.copy_written_pieces {
+            if self.rules.copy_written_chunks {
                 for (extent, chunks) in stream.dirty.range_mut(op.extents()) {
                     *chunks |= Chunks::changed_by(&op, *extent);
                 }

@@ -416,7 +416,7 @@ fn a_checkpoint_does_not_advance_the_position_of_a_torn_image() {
 }
 
 #[test]
-fn only_the_pieces_that_differ_are_copied_and_adjacent_ones_together() {
+fn only_the_chunks_that_differ_are_copied_and_adjacent_ones_together() {
     let mut fixture = PrimaryFixture::try_new(config(&[1, 2], &[1, 2]), image(1, &[3])).unwrap();
     fixture.connect(2, image(2, &[]));
     let mut theirs = [[0; 32]; 16];

@@ -139,7 +139,7 @@ async fn mail_waits_for_a_relay_and_held_mail_is_sealed_and_delivered_once() {
     let keys = shell(&fixture, "age-keygen 2>/dev/null").await;
     let mut theirs = settings("example.org");
     let mut request = hold_request(&theirs, &["contact@example.org".to_owned()].into(), &keys).unwrap();
-    request.order.piece_bytes = 200;
+    request.order.chunk_bytes = 200;
     let mut records = MailRecords::default();
     let held = HeldHome { proved: request.order.domains.clone(), order: request.order };
     records.holding.holds_for.insert(maison.clone(), held);

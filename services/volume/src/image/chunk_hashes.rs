@@ -1,4 +1,4 @@
-//! The hashes by which a resync compares an extent piece by piece. They are inner nodes of the extent's BLAKE3 tree, so
+//! The hashes by which a resync compares an extent chunk by chunk. They are inner nodes of the extent's BLAKE3 tree, so
 //! the hash of the whole extent follows from them without a second pass over the data.
 
 use super::EXTENT_BYTES;
@@ -6,10 +6,10 @@ use blake3::hazmat::{HasherExt, Mode, merge_subtrees_non_root, merge_subtrees_ro
 use std::sync::LazyLock;
 use thermidor_replication::{CHUNK_BYTES, ChunkHashes};
 
-/// Hashes each piece of an extent.
+/// Hashes each chunk of an extent.
 pub fn of(extent: &[u8]) -> ChunkHashes {
-    let hash = |(number, piece): (u64, &[u8])| {
-        blake3::Hasher::new().set_input_offset(number * CHUNK_BYTES).update(piece).finalize_non_root()
+    let hash = |(number, chunk): (u64, &[u8])| {
+        blake3::Hasher::new().set_input_offset(number * CHUNK_BYTES).update(chunk).finalize_non_root()
     };
     (0..).zip(extent.chunks(CHUNK_BYTES as usize)).map(hash).collect()
 }
@@ -20,23 +20,23 @@ pub fn of_hole() -> &'static [[u8; 32]] {
     &OF_ZEROS
 }
 
-/// Returns the BLAKE3 hash of the whole extent, or `None` if it has only one piece, whose node does not reveal it.
-pub fn extent_hash(pieces: &[[u8; 32]]) -> Option<[u8; 32]> {
-    let (left, right) = children(pieces)?;
+/// Returns the BLAKE3 hash of the whole extent, or `None` if it has only one chunk, whose node does not reveal it.
+pub fn extent_hash(chunks: &[[u8; 32]]) -> Option<[u8; 32]> {
+    let (left, right) = children(chunks)?;
     Some(merge_subtrees_root(&left, &right, Mode::Hash).into())
 }
 
-/// The two nodes below the one that covers these pieces.
-fn children(pieces: &[[u8; 32]]) -> Option<([u8; 32], [u8; 32])> {
-    if pieces.len() < 2 {
+/// The two nodes below the one that covers these chunks.
+fn children(chunks: &[[u8; 32]]) -> Option<([u8; 32], [u8; 32])> {
+    if chunks.len() < 2 {
         return None;
     }
 
-    let node = |pieces: &[[u8; 32]]| match children(pieces) {
+    let node = |chunks: &[[u8; 32]]| match children(chunks) {
         Some((left, right)) => merge_subtrees_non_root(&left, &right, Mode::Hash),
-        None => pieces[0],
+        None => chunks[0],
     };
-    let (left, right) = pieces.split_at(pieces.len().next_power_of_two() / 2);
+    let (left, right) = chunks.split_at(chunks.len().next_power_of_two() / 2);
     Some((node(left), node(right)))
 }
 
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_hash_of_an_extent_follows_from_those_of_its_pieces() {
+    fn the_hash_of_an_extent_follows_from_those_of_its_chunks() {
         let bytes: Vec<u8> = (0..EXTENT_BYTES).map(|n| (n % 251) as u8).collect();
         for length in [CHUNK_BYTES + 1, 3 * CHUNK_BYTES, 11 * CHUNK_BYTES + 4096, EXTENT_BYTES] {
             let extent = &bytes[..length as usize];

@@ -211,7 +211,7 @@ impl Image {
         }
     }
 
-    /// Hashes an extent on the primary, for [`Self::differing_pieces`]. Fails if a part of it is unreadable.
+    /// Hashes an extent on the primary, for [`Self::differing_chunks`]. Fails if a part of it is unreadable.
     pub fn hash_to_compare(&self, extent: u64) -> io::Result<ChunkHashes> {
         if let Ok(true) = self.is_hole(extent) {
             return Ok(chunk_hashes::of_hole().to_vec());
@@ -222,9 +222,9 @@ impl Image {
         }
     }
 
-    /// The pieces in which a replica's extent differs from the local one. If the local one is unreadable, its stored
+    /// The chunks in which a replica's extent differs from the local one. If the local one is unreadable, its stored
     /// checksum decides. Without a checksum all of it counts as different, and the failed read is recorded.
-    pub fn differing_pieces(
+    pub fn differing_chunks(
         &self,
         extent: u64,
         ours: io::Result<ChunkHashes>,

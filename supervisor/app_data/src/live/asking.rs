@@ -59,7 +59,7 @@ pub fn read_chunks(
 ) -> anyhow::Result<Vec<Option<SharedBytes>>> {
     let count = wanted.len();
     match LiveOrder::Read(wanted).ask(connection, &[])? {
-        LiveResponse::Pieces(pieces) if pieces.len() == count => Ok(pieces),
+        LiveResponse::Chunks(chunks) if chunks.len() == count => Ok(chunks),
         _ => Err(UnexpectedResponse.into()),
     }
 }

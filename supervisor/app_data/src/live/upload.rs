@@ -47,7 +47,7 @@ pub struct Upload<'a> {
     /// How many files were begun. A file is staged under its number.
     files: u64,
     sent_bytes: u64,
-    pieces: Vec<StagedChunk>,
+    chunks: Vec<StagedChunk>,
     bytes: Vec<u8>,
     /// The entries that the next flush places. Their bytes are all staged, or in `bytes`.
     complete: Vec<(SourceEntry, Placement)>,
@@ -85,7 +85,7 @@ impl<'a> Upload<'a> {
             step: 0,
             files: 0,
             sent_bytes: 0,
-            pieces: Vec::new(),
+            chunks: Vec::new(),
             bytes: Vec::new(),
             complete: Vec::new(),
             complete_weight: 0,
@@ -138,7 +138,7 @@ impl<'a> Upload<'a> {
             if (self.bytes.len() + bytes.len()) as u64 > BYTES_MAX {
                 self.flush()?;
             }
-            self.pieces.push(StagedChunk { number: self.files, offset, length: bytes.len() as u64 });
+            self.chunks.push(StagedChunk { number: self.files, offset, length: bytes.len() as u64 });
             self.bytes.extend_from_slice(&bytes);
         }
         Ok(Some(PlacedBody::Staged(self.files)))
@@ -160,14 +160,14 @@ impl<'a> Upload<'a> {
     }
 
     pub fn flush(&mut self) -> anyhow::Result<()> {
-        if self.pieces.is_empty() && self.complete.is_empty() {
+        if self.chunks.is_empty() && self.complete.is_empty() {
             return Ok(());
         }
 
         self.step += 1;
         let upload = self.id;
         let step = self.step;
-        LiveOrder::Stage { upload, step, pieces: take(&mut self.pieces) }
+        LiveOrder::Stage { upload, step, chunks: take(&mut self.chunks) }
             .ask(self.connection, &self.bytes)?;
         self.sent_bytes += self.bytes.len() as u64;
         self.connection.show_progress(self.sent_bytes);

@@ -72,16 +72,16 @@ pub fn handle_order(
             let is_root = path.as_path().as_os_str().is_empty();
             list(&root.existing_folder(path.as_path())?, from, is_root)?
         }
-        LiveOrder::Read(pieces) => {
-            let total = pieces.iter().fold(0, |sum, piece| piece.length.saturating_add(sum));
+        LiveOrder::Read(chunks) => {
+            let total = chunks.iter().fold(0, |sum, chunk| chunk.length.saturating_add(sum));
             ensure!(total <= BYTES_MAX, "{total} bytes are too many for one answer");
-            LiveResponse::Pieces(read_all(root, &pieces)?)
+            LiveResponse::Chunks(read_all(root, &chunks)?)
         }
         LiveOrder::Head(path) => LiveResponse::Head(root.head(path.as_path())?),
         LiveOrder::IsStopped => LiveResponse::IsStopped(is_stopped),
-        LiveOrder::Stage { upload, step, pieces } => {
+        LiveOrder::Stage { upload, step, chunks } => {
             let staging = staging(root, upload, step.saturating_sub(1))?;
-            stage(&staging, &pieces, bytes)?;
+            stage(&staging, &chunks, bytes)?;
             open_or_create(&staging, STEP)?.set_len(step)?;
             sync_volume(root)?;
             LiveResponse::Done
@@ -195,35 +195,35 @@ fn list(folder: &OpenFolder, from: u64, is_root: bool) -> io::Result<LiveRespons
     Ok(LiveResponse::Listed { entries, next: None })
 }
 
-fn read_all(root: &OpenFolder, pieces: &[WantedChunk]) -> io::Result<Vec<Option<SharedBytes>>> {
+fn read_all(root: &OpenFolder, chunks: &[WantedChunk]) -> io::Result<Vec<Option<SharedBytes>>> {
     let mut all = Vec::new();
-    for batch in pieces.chunks(READ_AHEAD_FILES) {
-        let files: Vec<_> = batch.iter().map(|piece| open_ahead(root, piece)).collect::<io::Result<_>>()?;
-        for (file, piece) in files.iter().zip(batch) {
-            all.push(file.as_ref().map_or(Ok(None), |file| read(file, piece))?);
+    for batch in chunks.chunks(READ_AHEAD_FILES) {
+        let files: Vec<_> = batch.iter().map(|chunk| open_ahead(root, chunk)).collect::<io::Result<_>>()?;
+        for (file, chunk) in files.iter().zip(batch) {
+            all.push(file.as_ref().map_or(Ok(None), |file| read(file, chunk))?);
         }
     }
     Ok(all)
 }
 
-/// Opens a piece's file unless it was replaced, and lets the kernel begin to read.
-fn open_ahead(root: &OpenFolder, piece: &WantedChunk) -> io::Result<Option<File>> {
-    let held = match root.hold(piece.path.as_path()) {
+/// Opens a chunk's file unless it was replaced, and lets the kernel begin to read.
+fn open_ahead(root: &OpenFolder, chunk: &WantedChunk) -> io::Result<Option<File>> {
+    let held = match root.hold(chunk.path.as_path()) {
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(None),
         held => held?,
     };
-    if !held.metadata.is_file() || held.metadata.ino() != piece.inode {
+    if !held.metadata.is_file() || held.metadata.ino() != chunk.inode {
         return Ok(None);
     }
 
     let file = open_file(&held)?;
-    rustix::fs::fadvise(&file, piece.offset, NonZeroU64::new(piece.length), rustix::fs::Advice::WillNeed)?;
+    rustix::fs::fadvise(&file, chunk.offset, NonZeroU64::new(chunk.length), rustix::fs::Advice::WillNeed)?;
     Ok(Some(file))
 }
 
-fn read(file: &File, piece: &WantedChunk) -> io::Result<Option<SharedBytes>> {
-    let bytes = read_chunk(file, piece.offset, piece.length)?;
-    let is_whole = bytes.len() as u64 == piece.length && modified(&file.metadata()?) == piece.modified;
+fn read(file: &File, chunk: &WantedChunk) -> io::Result<Option<SharedBytes>> {
+    let bytes = read_chunk(file, chunk.offset, chunk.length)?;
+    let is_whole = bytes.len() as u64 == chunk.length && modified(&file.metadata()?) == chunk.modified;
     Ok(is_whole.then(|| bytes.into()))
 }
 
@@ -243,10 +243,10 @@ fn open_or_create(staging: &OpenFolder, name: &str) -> io::Result<File> {
     }
 }
 
-fn stage(staging: &OpenFolder, pieces: &[StagedChunk], mut bytes: &[u8]) -> anyhow::Result<()> {
-    for piece in pieces {
-        let now = bytes.split_off(..usize::try_from(piece.length)?).context("the request lacks bytes")?;
-        write_sparsely(&open_or_create(staging, &piece.number.to_string())?, piece.offset, now)?;
+fn stage(staging: &OpenFolder, chunks: &[StagedChunk], mut bytes: &[u8]) -> anyhow::Result<()> {
+    for chunk in chunks {
+        let now = bytes.split_off(..usize::try_from(chunk.length)?).context("the request lacks bytes")?;
+        write_sparsely(&open_or_create(staging, &chunk.number.to_string())?, chunk.offset, now)?;
     }
     Ok(())
 }

@@ -195,7 +195,7 @@ mod tests {
         let order = HoldOrder {
             hostname: "mail.example.org".into(),
             mailbox: "0".repeat(32),
-            piece_bytes: 4096,
+            chunk_bytes: 4096,
             domains: ["example.org".to_owned()].into(),
             recipients: BTreeSet::new(),
         };

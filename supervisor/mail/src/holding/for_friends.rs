@@ -145,7 +145,7 @@ mod tests {
         let order = HoldOrder {
             hostname: "mail.alpes.example".into(),
             mailbox: String::new(),
-            piece_bytes: 0,
+            chunk_bytes: 0,
             domains: BTreeSet::new(),
             recipients: BTreeSet::new(),
         };

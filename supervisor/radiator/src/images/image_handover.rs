@@ -76,7 +76,8 @@ impl MemberCall for ExportImage {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum NextChunk {
-    Piece { ticket: u64 },
+    #[serde(rename = "piece")]
+    Chunk { ticket: u64 },
 }
 
 impl MemberCall for NextChunk {
@@ -165,7 +166,7 @@ impl Drop for WantedHere<'_> {
 /// The next bytes of an export, and whether more follow.
 async fn next_chunk(node: &Node, from: NodeId, ticket: u64) -> io::Result<(Bytes, bool)> {
     let RawBytes(chunk) =
-        call(node, from, &NextChunk::Piece { ticket }, CHUNK_TIMEOUT).await.map_err(io::Error::other)?;
+        call(node, from, &NextChunk::Chunk { ticket }, CHUNK_TIMEOUT).await.map_err(io::Error::other)?;
     let has_more = *chunk.first().ok_or(io::ErrorKind::UnexpectedEof)? == MORE;
     Ok((chunk.slice(1..), has_more))
 }
@@ -319,7 +320,7 @@ impl ImageHandover {
     }
 
     pub async fn handle_next_chunk(&self, to: NodeId, request: NextChunk) -> Result<RawBytes, ExportError> {
-        let NextChunk::Piece { ticket } = request;
+        let NextChunk::Chunk { ticket } = request;
         let mut export = self.exports.lock().remove(&(to, ticket)).ok_or(ExportError::Ended)?;
 
         let mut chunk = vec![MORE];

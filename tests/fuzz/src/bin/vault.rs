@@ -75,7 +75,7 @@ fn seeds() {
     let order = HoldOrder {
         hostname: "mail.example.org".into(),
         mailbox: "0".repeat(32),
-        piece_bytes: 1 << 20,
+        chunk_bytes: 1 << 20,
         domains: ["example.org".into()].into(),
         recipients: [name.to_string()].into(),
     };

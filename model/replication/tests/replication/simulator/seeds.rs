@@ -206,8 +206,8 @@ fn the_simulator_detects_a_revisit_that_vouches_for_extents_beyond_it() {
 }
 
 #[test]
-fn the_simulator_detects_a_copy_without_the_pieces_written_since_the_comparison() {
-    assert_detected(Rules { copy_written_pieces: false, ..Rules::default() }, 1000);
+fn the_simulator_detects_a_copy_without_the_chunks_written_since_the_comparison() {
+    assert_detected(Rules { copy_written_chunks: false, ..Rules::default() }, 1000);
 }
 
 // These seeds need a rule that hardly any run needs. After a change of the simulator, other seeds may do so.

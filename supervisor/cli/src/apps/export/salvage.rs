@@ -24,7 +24,7 @@ pub(super) enum Saved {
     #[display("files of this folder are missing")]
     SomeEntries,
     #[display("what is readable has the ending .damaged")]
-    SomePieces,
+    SomeChunks,
     #[display("its extended attributes are missing")]
     Content,
 }

@@ -460,7 +460,7 @@ impl CopyWalk<'_> {
             let is_damaged = salvage::save_readable_chunks(file, length, &self.copy.target.join(marked))?;
             // An error that does not come again is no damage, so the next run can copy the file.
             ensure!(is_damaged, error);
-            Saved::SomePieces
+            Saved::SomeChunks
         };
         self.unreadable.push(Unreadable { path: path.into(), error, saved });
         Ok(())
