@@ -76,14 +76,14 @@ pub enum Device {
     Absent,
 }
 
-/// The text of [`Step::Rest`] while a service waits for its lease. The caller looks for it, because the lease arrives
+/// The text of [`Step::Wait`] while a service waits for its lease. The caller looks for it, because the lease arrives
 /// within moments.
 pub const WAITS_FOR_LEASE: &str = "waits for its lease";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
     /// Do nothing, for this reason.
-    Rest(&'static str),
+    Wait(&'static str),
     /// Get the image and create the container, so that a failover only has to start it.
     Prepare,
     Attach {
@@ -105,7 +105,7 @@ pub enum Step {
     /// Detach the volumes: cleanly, or by force if nothing may be flushed.
     Detach { volumes: BTreeSet<VolumeName>, force: bool },
     /// Release the lease and report to the home that the service has stopped.
-    TellStopped {
+    ReportStopped {
         /// The epoch that ended.
         epoch: u64,
     },
@@ -122,7 +122,7 @@ impl Step {
     /// stop minutes; what is urgent must not wait for them.
     pub fn gives_way_to(&self, due: &Step) -> bool {
         match self {
-            Step::Prepare => !matches!(due, Step::Prepare | Step::Rest(_)),
+            Step::Prepare => !matches!(due, Step::Prepare | Step::Wait(_)),
             Step::Stop { .. } => *due == Step::Kill,
             Step::StopParts { .. } => matches!(due, Step::Kill | Step::Stop { .. }),
             _ => false,
@@ -159,13 +159,14 @@ fn step(state: &State, node: NodeId, actual: &Actual, name: &ServiceName) -> Ste
 /// Holds back a step that would wait for a frozen container or its volumes, or replace that container.
 fn hold_while_paused(actual: &Actual, name: &ServiceName, step: Step) -> Step {
     let may_go_ahead = match step {
-        Step::Kill | Step::Detach { force: true, .. } | Step::GiveBack { .. } | Step::TellStopped { .. } => {
-            true
-        }
+        Step::Kill
+        | Step::Detach { force: true, .. }
+        | Step::GiveBack { .. }
+        | Step::ReportStopped { .. } => true,
         Step::Prepare => running(actual, name).is_none(),
         _ => false,
     };
-    if may_go_ahead || !actual.paused.contains_key(name) { step } else { Step::Rest("is paused") }
+    if may_go_ahead || !actual.paused.contains_key(name) { step } else { Step::Wait("is paused") }
 }
 
 /// Whether a service has a current container. A shared folder needs none.
@@ -278,13 +279,13 @@ fn run(state: &State, node: NodeId, actual: &Actual, name: &ServiceName, service
     if !has_lease {
         // A service gets its lease only once it could start, and the engine may have lost its image while all was off.
         return if is_current || !actual.engine_answers {
-            Step::Rest(WAITS_FOR_LEASE)
+            Step::Wait(WAITS_FOR_LEASE)
         } else {
             Step::Prepare
         };
     }
     if devices.absent {
-        return Step::Rest("waits for its volume's process");
+        return Step::Wait("waits for its volume's process");
     }
     if !devices.to_attach.is_empty() {
         return Step::Attach { epoch, volumes: devices.to_attach };
@@ -340,26 +341,26 @@ fn container_step(
         Some(container)
             if !container.current && !is_degraded && held.is_none() && state.awaits_backup(name) =>
         {
-            Step::Rest("runs until the backup before its update is made")
+            Step::Wait("runs until the backup before its update is made")
         }
         Some(container) if is_degraded || held.is_some() || (!container.current && !changes_volumes) => {
             Step::Stop { epoch }
         }
         Some(container) if !container.current => {
-            Step::Rest("runs with its old volumes until the new ones are ready")
+            Step::Wait("runs with its old volumes until the new ones are ready")
         }
         Some(_) if actual.only_commands.contains(name) && actual.engine_answers => {
             start_step(state, actual, name, epoch)
         }
-        Some(_) => for_parts.unwrap_or(Step::Rest("runs")),
+        Some(_) => for_parts.unwrap_or(Step::Wait("runs")),
         // The container is ready, so the service starts as soon as its files are restored.
-        None if held.is_some() && is_current => Step::Rest(held.unwrap_or_default()),
-        None if is_degraded => Step::Rest("waits until enough replicas are in sync (on_degraded: stop)"),
-        None if !actual.engine_answers => Step::Rest("waits for the container engine"),
+        None if held.is_some() && is_current => Step::Wait(held.unwrap_or_default()),
+        None if is_degraded => Step::Wait("waits until enough replicas are in sync (on_degraded: stop)"),
+        None if !actual.engine_answers => Step::Wait("waits for the container engine"),
         None if !is_current => Step::Prepare,
-        None if state.awaits_snapshot(name) => Step::Rest("waits for the snapshot before its update"),
-        None if lacks_volumes => Step::Rest("waits for its new volumes"),
-        None if is_app => for_parts.unwrap_or(Step::Rest("has no part to start now")),
+        None if state.awaits_snapshot(name) => Step::Wait("waits for the snapshot before its update"),
+        None if lacks_volumes => Step::Wait("waits for its new volumes"),
+        None if is_app => for_parts.unwrap_or(Step::Wait("has no part to start now")),
         None => start_step(state, actual, name, epoch),
     }
 }
@@ -367,11 +368,11 @@ fn container_step(
 /// Returns the step for a service whose container is ready, and does not run.
 fn start_step(state: &State, actual: &Actual, name: &ServiceName, epoch: u64) -> Step {
     if !state.may_start_part(name, WHOLE_SERVICE) {
-        Step::Rest("is stopped")
+        Step::Wait("is stopped")
     } else if stays_ended(state, actual, name, epoch) {
-        Step::Rest("has ended (restart: no)")
+        Step::Wait("has ended (restart: no)")
     } else if actual.backing_off.contains(name) {
-        Step::Rest("waits before its next start")
+        Step::Wait("waits before its next start")
     } else {
         Step::Start { epoch }
     }
@@ -393,7 +394,7 @@ fn stop(state: &State, actual: &Actual, name: &ServiceName, service: &Service) -
     if !devices.attached.is_empty() {
         return Step::Detach { volumes: devices.attached, force: false };
     }
-    Step::TellStopped { epoch: service.epoch }
+    Step::ReportStopped { epoch: service.epoch }
 }
 
 fn stand_by(state: &State, node: NodeId, actual: &Actual, name: &ServiceName) -> Step {
@@ -407,20 +408,20 @@ fn stand_by(state: &State, node: NodeId, actual: &Actual, name: &ServiceName) ->
 
     let spec = match state.declared_service(name) {
         Some(spec) if state.services.contains_key(name) => spec,
-        _ => return Step::Rest("is not declared"),
+        _ => return Step::Wait("is not declared"),
     };
 
     let me = state.members.get(&node).map(|member| &member.name);
     let allowed = me.is_some_and(|me| spec.place.allows(me));
     let current = is_prepared(state, actual, name) && !actual.awaiting_image.contains(name);
     if !allowed {
-        Step::Rest("is not allowed here")
+        Step::Wait("is not allowed here")
     } else if current {
-        Step::Rest("is on standby")
+        Step::Wait("is on standby")
     } else if actual.engine_answers {
         Step::Prepare
     } else {
-        Step::Rest("waits for the container engine")
+        Step::Wait("waits for the container engine")
     }
 }
 

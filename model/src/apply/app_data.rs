@@ -138,6 +138,6 @@ mod tests {
             };
             reconcile(&state, 1, &actual).remove("wiki").unwrap()
         };
-        assert_eq!([step(false), step(true)], [Step::Rest("waits for its data"), Step::Stop { epoch: 1 }]);
+        assert_eq!([step(false), step(true)], [Step::Wait("waits for its data"), Step::Stop { epoch: 1 }]);
     }
 }

@@ -45,7 +45,7 @@ pub(super) fn hold_while_used(actual: &Actual, folder: &ServiceName, step: Step)
         Step::Attach { .. } | Step::Detach { force: false, .. }
             if actual.used_folders.values().any(|folders| folders.contains(folder)) =>
         {
-            Step::Rest("waits until its apps have stopped")
+            Step::Wait("waits until its apps have stopped")
         }
         step => step,
     }
@@ -117,29 +117,29 @@ mod tests {
 
     #[test]
     fn apps_stop_before_their_folder_is_handed_over() {
-        assert_eq!(steps(|_, _| {}), "Rest Rest, Start Rest");
-        assert_eq!(steps(|state, _| stop_folder(state)), "Stop Rest, Rest Detach");
+        assert_eq!(steps(|_, _| {}), "Wait Wait, Start Wait");
+        assert_eq!(steps(|state, _| stop_folder(state)), "Stop Wait, Wait Detach");
         let removed = steps(|state, _| {
             stop_folder(state);
             state.services.get_mut("films").unwrap().phase = Phase::Stop { next: None };
             state.declared.as_mut().unwrap().spec.services.clear();
         });
-        assert_eq!(removed, "Stop Rest, Detach Detach");
+        assert_eq!(removed, "Stop Wait, Detach Detach");
     }
 
     #[test]
     fn apps_are_killed_when_their_folder_is_lost_and_never_keep_an_old_mount() {
         let device = |actual: &mut Actual, device| *actual.devices.get_mut("media").unwrap() = device;
-        assert_eq!(steps(|_, actual| device(actual, Device::Broken(1))), "Kill Detach, Rest Detach");
-        assert_eq!(steps(|_, actual| device(actual, Device::Absent)), "Kill Rest, Rest Rest");
+        assert_eq!(steps(|_, actual| device(actual, Device::Broken(1))), "Kill Detach, Wait Detach");
+        assert_eq!(steps(|_, actual| device(actual, Device::Absent)), "Kill Wait, Wait Wait");
         assert_eq!(
             steps(|_, actual| actual.fenced.extend([("media".parse().unwrap(), 1)])),
-            "Kill Detach, Rest Detach"
+            "Kill Detach, Wait Detach"
         );
         let next_epoch = steps(|state, actual| {
             state.volumes.get_mut("media").unwrap().epoch = 2;
             device(actual, Device::Detached(1));
         });
-        assert_eq!(next_epoch, "Kill Rest, Rest Attach");
+        assert_eq!(next_epoch, "Kill Wait, Wait Attach");
     }
 }

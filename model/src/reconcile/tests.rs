@@ -46,22 +46,22 @@ fn a_changed_service_stops_only_once_its_new_image_is_present() {
 fn a_service_is_prepared_attached_and_started_in_order() {
     let state = serving_home(3, ME);
     let mut actual = Actual { devices: [(box_volume(), Device::Absent)].into(), ..Actual::default() };
-    assert_eq!(next(&state, &actual), Step::Rest("waits for its lease"));
+    assert_eq!(next(&state, &actual), Step::Wait("waits for its lease"));
 
     actual.leases = [(mail(), 1)].into();
-    assert_eq!(next(&state, &actual), Step::Rest("waits for its volume's process"));
+    assert_eq!(next(&state, &actual), Step::Wait("waits for its volume's process"));
     actual.devices = [(box_volume(), Device::Detached(0))].into();
     assert_eq!(next(&state, &actual), Step::Attach { epoch: 1, volumes: [(box_volume(), 1)].into() });
 
     actual.devices = [(box_volume(), Device::Attached(1))].into();
-    assert_eq!(next(&state, &actual), Step::Rest("waits for the container engine"));
+    assert_eq!(next(&state, &actual), Step::Wait("waits for the container engine"));
     actual.engine_answers = true;
     assert_eq!(next(&state, &actual), Step::Prepare);
 
     actual.containers = container(false, 0);
     assert_eq!(next(&state, &actual), Step::Start { epoch: 1 });
     actual.containers = container(true, 1);
-    assert_eq!(next(&state, &actual), Step::Rest("runs"));
+    assert_eq!(next(&state, &actual), Step::Wait("runs"));
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn the_parts_of_an_app_start_only_under_the_conditions_of_a_service() {
     for running in [false, true] {
         let due = || with(PartsDue::Start, running);
         assert_eq!(next(&state, &due()), start);
-        assert!(matches!(next(&state, &with(PartsDue::Nothing, running)), Step::Rest(_)));
+        assert!(matches!(next(&state, &with(PartsDue::Nothing, running)), Step::Wait(_)));
         for hindered in [
             Actual { leases: [].into(), ..due() },
             Actual { fenced: [(mail(), 1)].into(), ..due() },
@@ -112,7 +112,7 @@ fn a_container_is_prepared_before_the_lease_is_granted() {
     let mut actual = Actual { devices, engine_answers: true, ..Actual::default() };
     assert_eq!(next(&state, &actual), Step::Prepare, "the engine has lost its container");
     actual.containers = container(false, 0);
-    assert_eq!(next(&state, &actual), Step::Rest("waits for its lease"));
+    assert_eq!(next(&state, &actual), Step::Wait("waits for its lease"));
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn a_planned_stop_ends_the_container_detaches_the_volume_and_reports() {
     actual.containers = container(false, 1);
     assert_eq!(next(&state, &actual), Step::Detach { volumes: only_box(), force: false });
     actual.devices = [(box_volume(), Device::Detached(1))].into();
-    assert_eq!(next(&state, &actual), Step::TellStopped { epoch: 1 });
+    assert_eq!(next(&state, &actual), Step::ReportStopped { epoch: 1 });
 }
 
 #[test]
@@ -200,7 +200,7 @@ fn a_container_that_was_removed_after_its_epoch_is_prepared_for_the_next_one() {
 fn without_a_guard_the_daemon_kills_services_that_have_no_lease() {
     let mut state = serving_home(3, ME);
     let mut actual = Actual { lacks_guard: true, ..serving() };
-    assert_eq!(next(&state, &actual), Step::Rest("runs"), "the next guard takes over the lease");
+    assert_eq!(next(&state, &actual), Step::Wait("runs"), "the next guard takes over the lease");
     actual.leases.clear();
     assert_eq!(next(&state, &actual), Step::Kill);
 
@@ -222,12 +222,12 @@ fn a_standby_prepares_the_container_but_runs_and_mounts_nothing() {
     actual.containers = container(false, 0);
     assert_eq!(next(&state, &actual), Step::Detach { volumes: only_box(), force: true });
     actual.devices = [(box_volume(), Device::Detached(0))].into();
-    assert_eq!(next(&state, &actual), Step::Rest("is on standby"));
+    assert_eq!(next(&state, &actual), Step::Wait("is on standby"));
 
     actual.containers.clear();
     assert_eq!(next(&state, &actual), Step::Prepare);
     actual.engine_answers = false;
-    assert_eq!(next(&state, &actual), Step::Rest("waits for the container engine"));
+    assert_eq!(next(&state, &actual), Step::Wait("waits for the container engine"));
 }
 
 #[test]
@@ -247,7 +247,7 @@ fn a_service_stops_for_its_backup_and_starts_again_in_the_same_epoch() {
     let mut actual = Actual { stopped_for_backup: [mail()].into(), ..serving() };
     assert_eq!(next(&state, &actual), Step::Stop { epoch: 1 });
     actual.containers = container(false, 1);
-    assert_eq!(next(&state, &actual), Step::Rest("is stopped for its backup"));
+    assert_eq!(next(&state, &actual), Step::Wait("is stopped for its backup"));
     actual.stopped_for_backup.clear();
     assert_eq!(next(&state, &actual), Step::Start { epoch: 1 });
 }
@@ -274,7 +274,7 @@ fn below_durability_with_on_degraded_stop_only_the_container_stops() {
     actual.containers = container(false, 1);
     assert_eq!(
         next(&state, &actual),
-        Step::Rest("waits until enough replicas are in sync (on_degraded: stop)")
+        Step::Wait("waits until enough replicas are in sync (on_degraded: stop)")
     );
 
     for volume in state.volumes.values_mut() {
@@ -293,7 +293,7 @@ fn a_changed_declaration_recreates_the_container_in_the_same_epoch() {
     assert_eq!(next(&state, &actual), Step::Prepare);
     actual.backing_off = [mail()].into();
     actual.containers = container(false, 1);
-    assert_eq!(next(&state, &actual), Step::Rest("waits before its next start"));
+    assert_eq!(next(&state, &actual), Step::Wait("waits before its next start"));
 }
 
 #[test]
@@ -304,13 +304,13 @@ fn a_service_blocked_by_a_restore_stops_but_its_volume_stays_attached() {
     let options = RestoreOptions::default();
     done(&mut state, order(RestoreOrder::Begin { options }));
     let mut actual = serving();
-    assert_eq!(next(&state, &actual), Step::Rest("runs"), "while its files are brought");
+    assert_eq!(next(&state, &actual), Step::Wait("runs"), "while its files are brought");
 
     let stage = RestoreStage::Filling { held: false };
     done(&mut state, order(RestoreOrder::Done { number: 1, stage, earlier: false }));
     assert_eq!(next(&state, &actual), Step::Stop { epoch: 1 });
     actual.containers = container(false, 1);
-    assert_eq!(next(&state, &actual), Step::Rest("waits while restored files are swapped in"));
+    assert_eq!(next(&state, &actual), Step::Wait("waits while restored files are swapped in"));
 
     let stage = RestoreStage::Swapping;
     done(&mut state, order(RestoreOrder::Done { number: 1, stage, earlier: true }));
@@ -328,7 +328,7 @@ fn a_recovered_services_container_is_created_but_not_started() {
     actual.containers.clear();
     assert_eq!(next(&state, &actual), Step::Prepare);
     actual.containers = container(false, 0);
-    assert_eq!(next(&state, &actual), Step::Rest("waits until its data is restored from a backup"));
+    assert_eq!(next(&state, &actual), Step::Wait("waits until its data is restored from a backup"));
 }
 
 #[test]
@@ -341,7 +341,7 @@ fn with_restart_no_a_container_that_ended_by_itself_stays_ended_in_its_epoch() {
     spec.services.get_mut(&mail()).unwrap().restart = false;
     let declared = crate::testing::declare(&state, spec);
     done(&mut state, declared);
-    assert_eq!(next(&state, &ended), Step::Rest("has ended (restart: no)"));
+    assert_eq!(next(&state, &ended), Step::Wait("has ended (restart: no)"));
 
     let stopped = Actual { containers: container(false, 1), ..serving() };
     assert_eq!(next(&state, &stopped), Step::Start { epoch: 1 }, "it was stopped for a backup");
@@ -355,7 +355,7 @@ fn a_completed_job_gets_its_volume_but_does_not_start_where_it_has_never_run() {
     let unstarted = Actual { containers: container(false, 0), ..serving() };
     assert_eq!(next(&state, &unstarted), Step::Start { epoch: 1 });
     complete(&mut state);
-    assert_eq!(next(&state, &unstarted), Step::Rest("has ended (restart: no)"));
+    assert_eq!(next(&state, &unstarted), Step::Wait("has ended (restart: no)"));
     let detached = Actual { devices: [(box_volume(), Device::Detached(0))].into(), ..unstarted };
     assert!(matches!(next(&state, &detached), Step::Attach { .. }));
 }
@@ -372,7 +372,7 @@ fn a_paused_service_is_left_alone_unless_it_has_lost() {
         Actual { engine_answers: false, ..paused() },
         Actual { lacks_guard: true, ..paused() },
     ] {
-        assert_eq!(next(&state, &actual), Step::Rest("is paused"), "{actual:?}");
+        assert_eq!(next(&state, &actual), Step::Wait("is paused"), "{actual:?}");
     }
 
     assert_eq!(next(&state, &Actual { containers: [].into(), ..paused() }), Step::Prepare);
@@ -384,9 +384,9 @@ fn a_paused_service_is_left_alone_unless_it_has_lost() {
 
     // A frozen program would miss its time to stop, and its volume could not be flushed.
     state.services.get_mut(&mail()).unwrap().phase = Phase::Stop { next: Some(2) };
-    assert_eq!(next(&state, &paused()), Step::Rest("is paused"));
+    assert_eq!(next(&state, &paused()), Step::Wait("is paused"));
     assert_eq!(
         next(&state, &Actual { containers: container(false, 1), ..paused() }),
-        Step::Rest("is paused")
+        Step::Wait("is paused")
     );
 }

@@ -59,7 +59,7 @@ pub async fn execute(
 ) -> anyhow::Result<()> {
     let began = Instant::now();
     match step {
-        Step::Rest(_) => {}
+        Step::Wait(_) => {}
         Step::Prepare => containers.prepare(service).await?,
         Step::Attach { epoch, volumes: wanted } => {
             refresh_in_sync_set(containers, wanted).await?;
@@ -101,7 +101,7 @@ pub async fn execute(
         Step::Detach { volumes: unwanted, force } => {
             detach(containers, volumes, service, unwanted, *force).await?
         }
-        Step::TellStopped { epoch } => {
+        Step::ReportStopped { epoch } => {
             end_unlisted(containers, service).await?;
             containers.guard.release(service, *epoch).await.context("handing the service over")?;
             let service = service.clone();

@@ -95,7 +95,7 @@ impl Reconciler {
             }
             return;
         }
-        if matches!(step, Step::Rest(_)) {
+        if matches!(step, Step::Wait(_)) {
             return;
         }
 
@@ -167,7 +167,7 @@ impl Worker for Reconciler {
 
         let (mut steps, next_retry) = next_steps(containers.node.id(), shared, &self.home, leases, now);
         self.last_comparison.next_retry = next_retry;
-        self.awaits_lease_since = if steps.values().any(|s| *s == Step::Rest(WAITS_FOR_LEASE)) {
+        self.awaits_lease_since = if steps.values().any(|s| *s == Step::Wait(WAITS_FOR_LEASE)) {
             Some(self.awaits_lease_since.unwrap_or(now))
         } else {
             None

@@ -75,7 +75,7 @@ impl Observed {
     /// Forgets the error of the last step of each service that has nothing left to do.
     pub fn forget_settled_errors(&mut self, next_steps: &BTreeMap<ServiceName, Step>) {
         for (service, record) in self.services.iter_mut() {
-            if matches!(next_steps.get(service), None | Some(Step::Rest(_))) {
+            if matches!(next_steps.get(service), None | Some(Step::Wait(_))) {
                 record.step_error = None;
             }
         }

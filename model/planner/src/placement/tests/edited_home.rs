@@ -104,7 +104,7 @@ impl Edited {
         for (name, step) in reconcile(&self.home.state, node, &self.actual(node)) {
             let here = (node, name.clone());
             match step {
-                Step::Rest(_) => {}
+                Step::Wait(_) => {}
                 Step::Prepare if self.home.awaited_images.contains(&name) => {}
                 Step::Prepare => {
                     let container = Container { running: false, epoch: 0, current: true };
@@ -143,7 +143,7 @@ impl Edited {
                         self.devices.insert((node, volume), Device::Detached(epoch));
                     }
                 }
-                Step::TellStopped { epoch } => {
+                Step::ReportStopped { epoch } => {
                     self.home.apply(Command::Stopped { service: name, epoch_was: epoch, node });
                 }
                 unexpected => panic!("{name} in {node}: {unexpected:?}; {}", self.explanations()),

@@ -108,12 +108,12 @@ fn the_old_version_runs_until_the_image_is_there_and_the_new_one_starts_after_th
     };
 
     let mut state = fetching();
-    assert_eq!(step(&state, true, true, false), Step::Rest("runs"), "it was listed before");
+    assert_eq!(step(&state, true, true, false), Step::Wait("runs"), "it was listed before");
     assert_eq!(step(&state, true, false, true), Step::Prepare);
     assert_eq!(step(&state, true, false, false), Step::Stop { epoch: 1 });
 
     for result in [StageResult::Done, StageResult::Snapshots([1].into())] {
-        assert!(matches!(step(&state, false, true, false), Step::Rest(_)), "{:?}", stage(&state));
+        assert!(matches!(step(&state, false, true, false), Step::Wait(_)), "{:?}", stage(&state));
         report(&mut state, &[result]);
     }
     assert_eq!(step(&state, false, true, false), Step::Start { epoch: 1 });
