@@ -70,11 +70,11 @@ impl Imap {
 impl<S: Read + Write> ImapSession<S> {
     fn log_in(&mut self, user: &str, password: &str) -> Result<(), ImapError> {
         let _greeting = self.lines.read_line()?;
-        self.ask(&format!("LOGIN {} {}", quoted(user), quoted(password))).map(drop)
+        self.request(&format!("LOGIN {} {}", quoted(user), quoted(password))).map(drop)
     }
 
     /// Sends a command and waits for its response.
-    pub fn ask(&mut self, command: &str) -> Result<Response, ImapError> {
+    pub fn request(&mut self, command: &str) -> Result<Response, ImapError> {
         self.tag += 1;
         let tag = format!("t{} ", self.tag);
         self.lines.send_line(&format!("{tag}{command}"))?;
@@ -97,7 +97,7 @@ impl<S: Read + Write> ImapSession<S> {
     pub fn select(&mut self, mailbox: &str) -> Result<(), ImapError> {
         if self.selected.as_deref() != Some(mailbox) {
             self.selected = None;
-            self.ask(&format!("SELECT {mailbox}"))?;
+            self.request(&format!("SELECT {mailbox}"))?;
             self.selected = Some(mailbox.to_owned());
         }
         Ok(())
@@ -115,14 +115,14 @@ impl<S: Read + Write> ImapSession<S> {
             "Message-ID: <{id}>\r\nFrom: <marie@maison.example>\r\nSubject: {id}\r\n\r\nThis is {id}.\r\n"
         );
         // The literal is sent immediately (LITERAL+), with the same write.
-        let response = self.ask(&format!("APPEND {mailbox} ({flags}) {{{}+}}\r\n{text}", text.len()))?;
+        let response = self.request(&format!("APPEND {mailbox} ({flags}) {{{}+}}\r\n{text}", text.len()))?;
         Ok(last_number(&response, "[APPENDUID "))
     }
 
     /// Sets or removes a flag; returns whether the server's answer shows the message with the new flags.
     pub fn store(&mut self, uid: u32, flag: &str, set: bool) -> Result<bool, ImapError> {
         let sign = if set { '+' } else { '-' };
-        let response = self.ask(&format!("UID STORE {uid} {sign}FLAGS ({flag})"))?;
+        let response = self.request(&format!("UID STORE {uid} {sign}FLAGS ({flag})"))?;
         let shown =
             |line: &String| number_after(line, "UID ") == Some(uid) && flags_of(line).contains(flag) == set;
         Ok(response.iter().any(shown))
@@ -130,13 +130,13 @@ impl<S: Read + Write> ImapSession<S> {
 
     /// Moves or copies a message; returns its new number, or `None` if the server found no such message.
     pub fn transfer(&mut self, verb: &str, uid: u32, to: &str) -> Result<Option<u32>, ImapError> {
-        let response = self.ask(&format!("UID {verb} {uid} {to}"))?;
+        let response = self.request(&format!("UID {verb} {uid} {to}"))?;
         Ok(last_number(&response, "[COPYUID "))
     }
 
     /// Finds the number of a message.
     pub fn find(&mut self, id: &str) -> Result<Option<u32>, ImapError> {
-        let response = self.ask(&format!("UID SEARCH HEADER Message-ID \"<{id}>\""))?;
+        let response = self.request(&format!("UID SEARCH HEADER Message-ID \"<{id}>\""))?;
         let numbers = response.iter().find_map(|line| line.strip_prefix("* SEARCH"));
         Ok(numbers.and_then(|n| n.split_whitespace().next()).and_then(|n| n.parse().ok()))
     }
@@ -146,9 +146,9 @@ impl<S: Read + Write> ImapSession<S> {
         let mut listing = Listing::new();
         for name in mailboxes {
             self.selected = None;
-            let opened = self.ask(&format!("EXAMINE {name}"))?;
+            let opened = self.request(&format!("EXAMINE {name}"))?;
             let validity = last_number(&opened, "[UIDVALIDITY ").unwrap_or_default();
-            let fetched = self.ask("UID FETCH 1:* (UID FLAGS BODY.PEEK[HEADER.FIELDS (MESSAGE-ID)])")?;
+            let fetched = self.request("UID FETCH 1:* (UID FLAGS BODY.PEEK[HEADER.FIELDS (MESSAGE-ID)])")?;
             listing.insert(name.clone(), Mailbox { validity, messages: parse_messages(&fetched) });
         }
         Ok(listing)

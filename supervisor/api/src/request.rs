@@ -77,7 +77,10 @@ requests! {
         RenewImages -> (),
         /// Runs a command in a service: the connection goes on with the messages of [`crate::command_stream`].
         Attach -> (),
-        Update { ask: UpdateRequest },
+        Update {
+            #[serde(rename = "ask")]
+            request: UpdateRequest,
+        },
         /// Lets this member look for another one at an address.
         TryAddress {
             radiator: RadiatorName,
@@ -171,7 +174,11 @@ requests! {
         } -> Done,
         /// Mail accounts, from home.yaml and from the command line.
         MailAccounts { service: ServiceName } -> Vec<AccountLine>,
-        Mail { service: ServiceName, ask: MailRequest },
+        Mail {
+            service: ServiceName,
+            #[serde(rename = "ask")]
+            request: MailRequest,
+        },
         /// Continues with an older replica; everything written later is lost.
         Promote { volume: VolumeName, radiator: RadiatorName } -> Done,
         /// The state of all backups.
@@ -289,7 +296,11 @@ requests! {
             options: RestoreOptions,
         } -> Option<FoundBackup>,
         /// Starts a restore of a service, or decides about one.
-        Restore { service: ServiceName, ask: RestoreRequest } -> Done,
+        Restore {
+            service: ServiceName,
+            #[serde(rename = "ask")]
+            request: RestoreRequest,
+        } -> Done,
         /// Restores a service's files into a folder of this radiator; the replies are lines of progress.
         RestoreTo {
             service: ServiceName,
@@ -346,7 +357,7 @@ requests! {
 #[derive(Debug, Clone)]
 pub struct Mail<A> {
     pub service: ServiceName,
-    pub ask: A,
+    pub request: A,
 }
 
 impl<A: TypedRequest<Table: Into<MailRequest>>> TypedRequest for Mail<A> {
@@ -354,7 +365,7 @@ impl<A: TypedRequest<Table: Into<MailRequest>>> TypedRequest for Mail<A> {
     type Response = A::Response;
 
     fn into_table(self) -> Request {
-        Request::Mail { service: self.service, ask: self.ask.into_table().into() }
+        Request::Mail { service: self.service, request: self.request.into_table().into() }
     }
 }
 
@@ -367,7 +378,7 @@ impl<A: TypedRequest<Table = UpdateRequest>> TypedRequest for Update<A> {
     type Response = A::Response;
 
     fn into_table(self) -> Request {
-        Request::Update { ask: self.0.into_table() }
+        Request::Update { request: self.0.into_table() }
     }
 }
 

@@ -120,7 +120,7 @@ impl DataCopy {
             let contents = copy.contents.clone();
 let completed_jobs = copy.completed_jobs.clone();
             copy.is_undecided = true;
-            if let CopyResponse::Placed(kept) = to.ask(CopyOrder::Finish { paths, contents, completed_jobs }, &[])? {
+            if let CopyResponse::Placed(kept) = to.request(CopyOrder::Finish { paths, contents, completed_jobs }, &[])? {
                 copy.kept = kept;
             }
             Ok(())
@@ -145,7 +145,7 @@ let completed_jobs = copy.completed_jobs.clone();
     }
 
     fn attempt(&mut self, to: &mut dyn Destination, work: &mut SessionWork<'_>) -> anyhow::Result<bool> {
-        let CopyResponse::Awaited(awaited) = to.ask(CopyOrder::Begin, &[])? else {
+        let CopyResponse::Awaited(awaited) = to.request(CopyOrder::Begin, &[])? else {
             bail!("the radiator has not said what the app waits for");
         };
         if self.contents.is_disjoint(&awaited) {

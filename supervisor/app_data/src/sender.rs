@@ -39,7 +39,7 @@ pub const RECENT_S: i64 = 60;
 /// The connection to the radiator with the volume.
 pub trait Destination {
     /// [`CopyResponse::Again`] and a lost connection are a [`CopyInterrupted`].
-    fn ask(&mut self, order: CopyOrder, bytes: &[u8]) -> anyhow::Result<CopyResponse>;
+    fn request(&mut self, order: CopyOrder, bytes: &[u8]) -> anyhow::Result<CopyResponse>;
 
     /// Reports how many bytes of the present pass are done.
     fn show_progress(&mut self, bytes: u64);
@@ -197,7 +197,8 @@ impl CopyPass<'_> {
 
     fn send_offers(&mut self, open: &OpenSource<'_>) -> anyhow::Result<()> {
         self.offer_bytes = 0;
-        let CopyResponse::Files(copies) = self.to.ask(CopyOrder::Offer(take(&mut self.offers)), &[])? else {
+        let CopyResponse::Files(copies) = self.to.request(CopyOrder::Offer(take(&mut self.offers)), &[])?
+        else {
             bail!("the radiator has not said which files it lacks");
         };
 
@@ -283,7 +284,7 @@ impl CopyPass<'_> {
         if compares && !read.is_empty() {
             let chunks = read.iter().map(|(offset, bytes)| (*offset, bytes.len() as u64)).collect();
             let CopyResponse::Hashes(hashes) =
-                self.to.ask(CopyOrder::Hash { path: RawPath::of(path), chunks }, &[])?
+                self.to.request(CopyOrder::Hash { path: RawPath::of(path), chunks }, &[])?
             else {
                 bail!("the radiator has not said what it has of {}", path.display());
             };
@@ -319,7 +320,7 @@ impl CopyPass<'_> {
 
     fn send_chunks(&mut self) -> anyhow::Result<()> {
         if !self.chunks.is_empty() {
-            self.to.ask(CopyOrder::Write(take(&mut self.chunks)), &self.bytes)?;
+            self.to.request(CopyOrder::Write(take(&mut self.chunks)), &self.bytes)?;
         }
         self.bytes.clear();
         self.chunk_bytes = 0;
@@ -344,7 +345,7 @@ impl CopyPass<'_> {
         self.send_chunks()?;
         self.seal_bytes = 0;
         self.unsealed_bytes = 0;
-        self.to.ask(CopyOrder::Seal(take(&mut self.seals)), &[]).map(drop)
+        self.to.request(CopyOrder::Seal(take(&mut self.seals)), &[]).map(drop)
     }
 
     fn advance(&mut self, bytes: u64) {

@@ -63,7 +63,7 @@ async fn route(mut router: Router, visit: Visit) -> Response {
     let responses = &visit.shared.responses;
     if let Some(id) = FormId::of_reload(&visit)
         && let Some(success) = responses.success_of(&id).await
-        && visit.daemon.ask(WhoAmI).await.is_ok()
+        && visit.daemon.request(WhoAmI).await.is_ok()
     {
         return success;
     }
@@ -95,7 +95,7 @@ async fn admit(visit: &mut Visit, peer: Peer, body: Incoming) -> Result<(), Reje
     // Only an admin who saves home.yaml may send a large body.
     let is_yaml = visit.head.uri.path() == "/edit"
         && is_change(&visit.head)
-        && visit.daemon.ask(WhoAmI).await.is_ok_and(|viewer| viewer.has(Right::Manage));
+        && visit.daemon.request(WhoAmI).await.is_ok_and(|viewer| viewer.has(Right::Manage));
     let limit = if is_yaml { YAML_FORM_MAX } else { BODY_MAX };
     let too_large =
         || (StatusCode::PAYLOAD_TOO_LARGE, "too-large", format!("a request may have {} KiB", limit >> 10));

@@ -57,20 +57,20 @@ impl Daemon {
 
     pub async fn follow(
         &self,
-        ask: impl TypedRequest<Table = PageRequest>,
+        request: impl TypedRequest<Table = PageRequest>,
     ) -> Result<ReplyStream, CommandError> {
-        let line = self.line(ask.into_table())?;
+        let line = self.line(request.into_table())?;
         let mut stream = UnixStream::connect(&self.socket).await.map_err(unreachable)?;
         stream.write_all(&line).await.map_err(unreachable)?;
         Ok(ReplyStream(BufReader::new(stream).lines()))
     }
 
-    pub async fn ask<A: TypedRequest<Table = PageRequest>>(
+    pub async fn request<A: TypedRequest<Table = PageRequest>>(
         &self,
-        ask: A,
+        request: A,
     ) -> Result<A::Response, CommandError> {
         let exchange = async {
-            let mut replies = self.follow(ask).await?;
+            let mut replies = self.follow(request).await?;
             loop {
                 let reply =
                     replies.reply().await?.ok_or_else(|| unreachable("it has closed the connection"))?;
@@ -83,11 +83,11 @@ impl Daemon {
     }
 
     /// Makes a call without `await`, for rustls, whose signer is synchronous.
-    pub fn ask_blocking<A: TypedRequest<Table = PageRequest>>(
+    pub fn request_blocking<A: TypedRequest<Table = PageRequest>>(
         &self,
-        ask: A,
+        request: A,
     ) -> Result<A::Response, CommandError> {
-        let call = self.line(ask.into_table())?;
+        let call = self.line(request.into_table())?;
         let mut line = String::new();
 
         let mut exchange = || {

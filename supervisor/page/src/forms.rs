@@ -44,7 +44,7 @@ fn main_field(action: &PageAction) -> Option<&'static str> {
 /// Has the daemon carry out an action. If the report holds an error, that is returned instead.
 pub async fn carry_out(visit: &Visit, action: PageAction) -> Result<ActionReport, FormError> {
     let field = main_field(&action).map(str::to_owned);
-    let mut report = visit.daemon.ask(Act { action }).await?;
+    let mut report = visit.daemon.request(Act { action }).await?;
     match report.error.take() {
         Some(error) => Err(FormError::Home { error: Box::new(error), field, output: report.output }),
         None => Ok(report),
@@ -55,7 +55,7 @@ pub async fn carry_out(visit: &Visit, action: PageAction) -> Result<ActionReport
 /// Otherwise a change of the heating leads back to its screen, and any other action gets a page with its outcome.
 pub async fn act(Extension(visit): Visited) -> Response {
     let response = async {
-        let view = visit.daemon.ask(View).await?;
+        let view = visit.daemon.request(View).await?;
         let locale = visit.locale();
         let action = input::action_of(&visit.body)?;
         view.viewer.ensure(action.needs())?;
@@ -79,8 +79,8 @@ pub async fn act(Extension(visit): Visited) -> Response {
 
 pub async fn show_editor(Extension(visit): Visited) -> Response {
     let response = async {
-        let draft = visit.daemon.ask(HomeYaml).await?;
-        let view = visit.daemon.ask(View).await?;
+        let draft = visit.daemon.request(HomeYaml).await?;
+        let view = visit.daemon.request(View).await?;
         Ok(html(StatusCode::OK, editor::page(&view, &draft, None, &visit.locale())))
     };
     or_failure(&visit, response).await
@@ -88,7 +88,7 @@ pub async fn show_editor(Extension(visit): Visited) -> Response {
 
 pub async fn edit(Extension(visit): Visited) -> Response {
     let response = async {
-        let view = visit.daemon.ask(View).await?;
+        let view = visit.daemon.request(View).await?;
         view.viewer.ensure(Right::Manage)?;
         let draft = YamlDraft {
             revision: visit.field("revision").parse().map_err(incomplete)?,
@@ -109,7 +109,7 @@ pub async fn edit(Extension(visit): Visited) -> Response {
 pub async fn invite(Extension(visit): Visited) -> Response {
     let response = async {
         let person = visit.field("person").trim().to_owned();
-        let invitation = visit.daemon.ask(Invite { person: person.clone() }).await?;
+        let invitation = visit.daemon.request(Invite { person: person.clone() }).await?;
         let message = outcome::of_invitation(&person, &invitation, &visit.locale());
         Ok(html(StatusCode::OK, outcome::page(message, "/system", &visit.site(), &visit.locale())))
     };
@@ -118,7 +118,7 @@ pub async fn invite(Extension(visit): Visited) -> Response {
 
 pub async fn mailbox(Extension(visit): Visited) -> Response {
     let response = async {
-        visit.daemon.ask(WhoAmI).await?.ensure(Right::Mail)?;
+        visit.daemon.request(WhoAmI).await?.ensure(Right::Mail)?;
         let service = visit.field("service").parse().map_err(incomplete)?;
         let login = visit.field("login");
         let change = mailbox_change(&visit, &service, &login).await?;
@@ -131,7 +131,7 @@ pub async fn mailbox(Extension(visit): Visited) -> Response {
         let form =
             MailboxForm { service, client: visit.client, login, password: visit.field("password"), change };
 
-        let message = match visit.daemon.ask(OwnMailbox { form }).await? {
+        let message = match visit.daemon.request(OwnMailbox { form }).await? {
             MailboxOutcome::Changed => outcome::of_new_password(&locale),
             MailboxOutcome::AppPassword(password) => outcome::of_app_password(&password, &locale),
             MailboxOutcome::Wrong => return Err(FormError::input("password", Word::WrongPassword)),
@@ -161,7 +161,7 @@ async fn mailbox_change(
         return Ok(MailboxChange::Password { new });
     };
 
-    let mailboxes = visit.daemon.ask(Mailboxes).await?;
+    let mailboxes = visit.daemon.request(Mailboxes).await?;
     let own = mailboxes.into_iter().find(|mailbox| {
         mailbox.service == *service && mailbox.own.as_ref().is_some_and(|own| own.address == login)
     });

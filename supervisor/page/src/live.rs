@@ -94,7 +94,7 @@ async fn send_renderings(
     changes.borrow_and_update();
 
     loop {
-        let view = timeout(VIEW_TIMEOUT, visit.daemon.ask(View)).await;
+        let view = timeout(VIEW_TIMEOUT, visit.daemon.request(View)).await;
         let view = view.map_err(|_| CommandError::no_quorum("the daemon does not answer"))??;
         load::ensure_shown(screen, &view)?;
 

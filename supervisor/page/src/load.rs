@@ -54,33 +54,35 @@ pub async fn extras(visit: &Visit, screen: &Screen, view: &HomeView) -> Result<E
             let step_ms = span.step_ms();
             let curve =
                 Curve { radiator: radiator.clone(), from_ms: times.start, until_ms: times.end, step_ms };
-            extras.curve = Some(optional(daemon.ask(curve)).await);
+            extras.curve = Some(optional(daemon.request(curve)).await);
         }
         Screen::Mail => {
-            extras.mailboxes = daemon.ask(Mailboxes).await?;
+            extras.mailboxes = daemon.request(Mailboxes).await?;
             if !view.viewer.has(Right::Manage) {
                 return Ok(extras);
             }
 
             for mailbox in &extras.mailboxes {
                 let service = || mailbox.service.clone();
-                let aliases =
-                    optional(daemon.ask(Relayed(request::Mail { service: service(), ask: people::Aliases })));
-                let queue =
-                    optional(daemon.ask(Relayed(request::Mail { service: service(), ask: queue::List })));
+                let aliases = optional(
+                    daemon.request(Relayed(request::Mail { service: service(), request: people::Aliases })),
+                );
+                let queue = optional(
+                    daemon.request(Relayed(request::Mail { service: service(), request: queue::List })),
+                );
                 extras.aliases_and_queues.push(tokio::join!(aliases, queue));
             }
         }
         Screen::System => {
-            let energy = optional(daemon.ask(Relayed(request::Energy { month: None })));
+            let energy = optional(daemon.request(Relayed(request::Energy { month: None })));
             let (energy, logins, events) =
-                tokio::join!(energy, daemon.ask(Relayed(request::PageLogins)), events(visit));
+                tokio::join!(energy, daemon.request(Relayed(request::PageLogins)), events(visit));
             extras.energy = Some(energy);
             extras.logins = logins?;
             extras.events = events?;
         }
         Screen::Apps | Screen::App(_) if view.status.quorum => {
-            match optional(daemon.ask(Relayed(request::Usage))).await {
+            match optional(daemon.request(Relayed(request::Usage))).await {
                 Ok(usage) => extras.usage = usage,
                 Err(error) => tracing::debug!("the page does not know what the apps use: {error}"),
             }
@@ -109,7 +111,7 @@ pub async fn events(visit: &Visit) -> Result<Vec<EventLine>, CommandError> {
 async fn last_day(visit: &Visit) -> Arc<DayCurves> {
     let mut cached = visit.shared.last_day.lock().await;
     if cached.as_ref().is_none_or(|(at, _)| at.elapsed() >= EXTRAS_TTL) {
-        match optional(visit.daemon.ask(LastDay)).await {
+        match optional(visit.daemon.request(LastDay)).await {
             Ok(curves) => *cached = Some((Instant::now(), Arc::new(curves))),
             Err(error) => tracing::debug!("the page has no new curves: {error}"),
         }

@@ -52,7 +52,7 @@ async fn spare_path(visit: &Visit) -> Result<Option<String>, CommandError> {
     if is_proxied {
         return Ok(None);
     }
-    let secret = visit.daemon.ask(SparePath { client: visit.client }).await?;
+    let secret = visit.daemon.request(SparePath { client: visit.client }).await?;
     Ok(secret.map(|secret| format!("/login/{secret}")))
 }
 
@@ -74,7 +74,7 @@ async fn refused_link(visit: &Visit, error: CommandError) -> Response {
 
 /// Only the button uses the link up, so a chat's preview does not.
 pub async fn show_link(Extension(visit): Visited, Path(secret): Path<String>) -> Response {
-    match visit.daemon.ask(PeekLink { secret }).await {
+    match visit.daemon.request(PeekLink { secret }).await {
         Ok(link) => html(StatusCode::OK, entry::link(&link, visit.is_secure, &visit.site(), &visit.locale())),
         Err(error) => refused_link(&visit, error).await,
     }
@@ -82,7 +82,7 @@ pub async fn show_link(Extension(visit): Visited, Path(secret): Path<String>) ->
 
 pub async fn use_link(Extension(visit): Visited, Path(secret): Path<String>) -> Response {
     let device = device_name(header(&visit.head, USER_AGENT).unwrap_or_default());
-    match visit.daemon.ask(UseLink { secret, device }).await {
+    match visit.daemon.request(UseLink { secret, device }).await {
         Ok(token) => token_response(token),
         Err(error) => refused_link(&visit, error).await,
     }
@@ -99,7 +99,8 @@ async fn exchange_or_redirect(visit: &Visit) -> Result<Response, CommandError> {
     let name = exposed_name(visit.is_secure);
     let Some(exposed) = cookie(&visit.head, name) else { return Ok(to_spare()) };
 
-    let token = visit.daemon.ask(ExchangeCookie { cookie: exposed.to_owned(), client: visit.client }).await?;
+    let token =
+        visit.daemon.request(ExchangeCookie { cookie: exposed.to_owned(), client: visit.client }).await?;
     let deleted = AppendHeaders([(SET_COOKIE, set_cookie(name, "", "/", visit.is_secure))]);
     Ok((deleted, token.map_or_else(to_spare, token_response)).into_response())
 }
@@ -114,7 +115,7 @@ pub async fn use_spare(Extension(visit): Visited) -> Response {
 
         let spare = cookie(&visit.head, spare_name(visit.is_secure));
         let token = spare.ok_or_else(no_login)?.to_owned();
-        visit.daemon.for_visitor(Some(token.clone()), visit.is_secure).ask(WhoAmI).await?;
+        visit.daemon.for_visitor(Some(token.clone()), visit.is_secure).request(WhoAmI).await?;
         Ok::<_, CommandError>(token_response(token))
     };
     response.await.unwrap_or_else(|error| json_error(&error))
@@ -122,7 +123,7 @@ pub async fn use_spare(Extension(visit): Visited) -> Response {
 
 pub async fn log_out(Extension(visit): Visited) -> Response {
     let response = async {
-        visit.daemon.ask(LogOut).await?;
+        visit.daemon.request(LogOut).await?;
         Ok(Redirect::to("/").into_response())
     };
     or_failure(&visit, response).await

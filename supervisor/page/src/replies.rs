@@ -156,13 +156,13 @@ pub async fn failure(visit: &Visit, error: &FormError) -> Response {
     };
 
     if status == StatusCode::UNAUTHORIZED
-        && let Ok(glance) = visit.daemon.ask(Glance).await
+        && let Ok(glance) = visit.daemon.request(Glance).await
     {
         let status = if visit.head.uri.path() == "/" { StatusCode::OK } else { status };
         return html(status, entry::visitor(&glance, &site, &locale));
     }
 
-    let is_admin = visit.daemon.ask(WhoAmI).await.is_ok_and(|viewer| viewer.has(Right::Manage));
+    let is_admin = visit.daemon.request(WhoAmI).await.is_ok_and(|viewer| viewer.has(Right::Manage));
     html(status, entry::failure(error, is_admin, &site, &locale))
 }
 

@@ -59,7 +59,7 @@ async fn screen(Extension(visit): Extension<Arc<Visit>>) -> Response {
 
     let response = async {
         let screen = load::screen_at(&visit.head.uri)?;
-        let view = visit.daemon.ask(View).await?;
+        let view = visit.daemon.request(View).await?;
         let extras = load::extras(&visit, &screen, &view).await?;
         let page = screens::page(&screen, &view, &extras, &visit.site(), &visit.locale());
         let spare = login::spare_cookie(&visit).await?.map(|cookie| (SET_COOKIE, cookie));

@@ -33,7 +33,7 @@ fn present<'v>(view: &'v HomeView, name: &str) -> Result<&'v ComfortSpec, Comman
 
 pub async fn show(Extension(visit): Extension<Arc<Visit>>, Path(name): Path<String>) -> Response {
     let response = async {
-        let view = visit.daemon.ask(View).await?;
+        let view = visit.daemon.request(View).await?;
         Ok(html(StatusCode::OK, schedule::page(&view, &name, present(&view, &name)?, &visit.locale())))
     };
     or_failure(&visit, response).await
@@ -41,7 +41,7 @@ pub async fn show(Extension(visit): Extension<Arc<Visit>>, Path(name): Path<Stri
 
 pub async fn save(Extension(visit): Extension<Arc<Visit>>, Path(name): Path<String>) -> Response {
     let response = async {
-        let view = visit.daemon.ask(View).await?;
+        let view = visit.daemon.request(View).await?;
         let present = present(&view, &name)?;
         let target_c = number("celsius", &visit.field("celsius"))?;
         let periods = periods_of(&visit.body)?;

@@ -17,7 +17,7 @@ use thermidor_api::store::{AppOrder, StoreOffer};
 
 /// Runs an action that prints JSON, and decodes its output.
 async fn read<T: DeserializeOwned>(visit: &Visit, action: PageAction) -> Result<T, CommandError> {
-    let report = visit.daemon.ask(Act { action }).await?;
+    let report = visit.daemon.request(Act { action }).await?;
     match report.error {
         Some(error) => Err(error),
         None if !report.has_ended => Err(CommandError::new("the store is still being downloaded")
@@ -33,7 +33,7 @@ pub async fn search(Extension(visit): Extension<Arc<Visit>>) -> Response {
     let response = async {
         let query = visit.query().remove("search").unwrap_or_default();
         let results = read(&visit, PageAction::SearchStores { text: query.clone() }).await?;
-        let view = visit.daemon.ask(View).await?;
+        let view = visit.daemon.request(View).await?;
         Ok(html(StatusCode::OK, store::listing(&view, &query, &results, &visit.locale())))
     };
     or_failure(&visit, response).await
@@ -42,7 +42,7 @@ pub async fn search(Extension(visit): Extension<Arc<Visit>>) -> Response {
 pub async fn show_form(Extension(visit): Extension<Arc<Visit>>, Path(id): Path<String>) -> Response {
     let response = async {
         let offer = read(&visit, PageAction::ShowOffer { id }).await?;
-        let view = visit.daemon.ask(View).await?;
+        let view = visit.daemon.request(View).await?;
         Ok(html(StatusCode::OK, store::form(&view, &offer, &AppOrder::default(), None, &visit.locale())))
     };
     or_failure(&visit, response).await
@@ -68,7 +68,7 @@ pub async fn add(Extension(visit): Extension<Arc<Visit>>, Path(id): Path<String>
         let apply = visit.field("apply") == store::fingerprint(&order);
         let report = carry_out(&visit, PageAction::AddApp { order: Box::new(order.clone()), apply }).await?;
 
-        let view = visit.daemon.ask(View).await?;
+        let view = visit.daemon.request(View).await?;
         let page = if apply {
             store::added(&view, &offer, &report, &visit.locale())
         } else {
@@ -82,7 +82,7 @@ pub async fn add(Extension(visit): Extension<Arc<Visit>>, Path(id): Path<String>
 /// Removes an app. GET shows the plan, and POST applies it.
 pub async fn remove(Extension(visit): Extension<Arc<Visit>>, Path(name): Path<String>) -> Response {
     let response = async {
-        let view = visit.daemon.ask(View).await?;
+        let view = visit.daemon.request(View).await?;
         let apply = visit.head.method == Method::POST;
         let action = PageAction::RemoveApp { service: name.parse().map_err(incomplete)?, apply };
         let report = carry_out(&visit, action).await?;

@@ -47,7 +47,7 @@ impl SigningKey for DaemonsKey {
 
 impl Signer for DaemonsKey {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, Error> {
-        let signed = self.daemon.ask_blocking(Sign { message: message.to_vec().into() });
+        let signed = self.daemon.request_blocking(Sign { message: message.to_vec().into() });
         signed.map(|signature| signature.to_vec()).map_err(|error| Error::General(error.text))
     }
 

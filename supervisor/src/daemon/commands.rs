@@ -216,8 +216,10 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedResponse,
             }
             reply.with(done)
         }
-        Request::Mail { service, ask } => thermidor_mail::handle_request(&context.mail(), service, ask).await,
-        Request::Update { ask } => context.updates.handle(&state, ask).await,
+        Request::Mail { service, request } => {
+            thermidor_mail::handle_request(&context.mail(), service, request).await
+        }
+        Request::Update { request } => context.updates.handle(&state, request).await,
         Request::Upgrade { radiator, step } => upgrade::forward(node, radiator, step).await,
         Request::PageInvite { person, role, ttl_s, reply } => {
             reply.with(context.logins.invite(person, role, ttl_s).await?)
@@ -310,8 +312,8 @@ async fn execute(context: &Context, request: Request) -> Result<EncodedResponse,
         Request::Resume(reply) => {
             reply.with(propose(Command::Overrule { generation: later_generation(&state)? }).await?)
         }
-        Request::Restore { service, ask, reply } => {
-            reply.with(propose(restore_command(&state, service, ask)?).await?)
+        Request::Restore { service, request, reply } => {
+            reply.with(propose(restore_command(&state, service, request)?).await?)
         }
         Request::RemoveVolume { volume, reply } => {
             reply.with(propose(Command::RemoveVolume { volume }).await?)

@@ -75,7 +75,7 @@ pub fn imap(home: &Home, commands: &[&str]) -> Result<String> {
         Ok(home.lab.as_client(|| Imap::open(server, USER, PASSWORD))?.ok())
     })?;
 
-    let ask = |command: &&str| session.ask(command).map_err(|e| anyhow::anyhow!("{command}: {e:?}"));
+    let ask = |command: &&str| session.request(command).map_err(|e| anyhow::anyhow!("{command}: {e:?}"));
     Ok(commands.iter().map(ask).collect::<Result<Vec<_>>>()?.concat().join("\n"))
 }
 

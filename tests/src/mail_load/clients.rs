@@ -248,7 +248,7 @@ fn change(
             }
             // In a mailbox without other sessions, the old command has the same effect.
             let alone = *from == desk(number);
-            session.ask(&if alone { "EXPUNGE".to_owned() } else { format!("UID EXPUNGE {uid}") })?;
+            session.request(&if alone { "EXPUNGE".to_owned() } else { format!("UID EXPUNGE {uid}") })?;
             Ok(Some(None))
         }
     }

@@ -63,7 +63,7 @@ impl MailHome {
 
         formed.imap(|session| {
             for name in mailboxes() {
-                match session.ask(&format!("CREATE {name}")) {
+                match session.request(&format!("CREATE {name}")) {
                     Err(ImapError::Refused(error)) if error.contains("ALREADYEXISTS") => {}
                     made => drop(made?),
                 }

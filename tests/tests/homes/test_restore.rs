@@ -188,7 +188,7 @@ fn deliver(home: &Home) -> Result<u64> {
         let describe = |e| format!("{e:?}");
         let user = format!("{account}@maison.example");
         let mut imap = Imap::open(at_port(993), &user, password).map_err(describe)?;
-        imap.ask("CREATE \"Vieux papiers\"").map_err(describe)?;
+        imap.request("CREATE \"Vieux papiers\"").map_err(describe)?;
         for n in 0..3 {
             imap.append("\"Vieux papiers\"", &BTreeSet::new(), &format!("kept-{n}")).map_err(describe)?;
         }

@@ -214,7 +214,7 @@ impl PageRequest {
                 Request::Logs { .. }
                 | Request::PageLogins(_)
                 | Request::Mail {
-                    ask:
+                    request:
                         MailRequest::People(PeopleRequest::Aliases(_)) | MailRequest::Queue(QueueRequest::List(_)),
                     ..
                 } => Right::Manage,

@@ -9,8 +9,8 @@ use thermidor_model::testing::mail;
 
 /// Checks that a request is sent as this line, and that the daemon reads the line as that request.
 #[track_caller]
-fn assert_sent_as(ask: impl TypedRequest<Table = Request>, line: &str) {
-    let request = ask.into_table();
+fn assert_sent_as(request: impl TypedRequest<Table = Request>, line: &str) {
+    let request = request.into_table();
     assert_eq!(serde_json::to_string(&request).unwrap(), line);
     assert_eq!(format!("{:?}", serde_json::from_str::<Request>(line).unwrap()), format!("{request:?}"));
 }
@@ -46,14 +46,17 @@ fn requests_are_sent_as_released_versions_send_them() {
 
 #[test]
 fn requests_inside_others_are_sent_as_released_versions_send_them() {
-    let line = |ask: &str| format!(r#"{{"do":"mail","service":"mail","ask":{ask}}}"#);
-    assert_sent_as(Mail { service: mail(), ask: people::Aliases }, &line(r#"{"People":"Aliases"}"#));
-    assert_sent_as(Mail { service: mail(), ask: queue::List }, &line(r#"{"Queue":"List"}"#));
+    let line = |request: &str| format!(r#"{{"do":"mail","service":"mail","ask":{request}}}"#);
+    assert_sent_as(Mail { service: mail(), request: people::Aliases }, &line(r#"{"People":"Aliases"}"#));
+    assert_sent_as(Mail { service: mail(), request: queue::List }, &line(r#"{"Queue":"List"}"#));
 
     let write = dns::Write { turn_mx: true };
-    assert_sent_as(Mail { service: mail(), ask: write }, &line(r#"{"Dns":{"Write":{"turn_mx":true}}}"#));
+    assert_sent_as(Mail { service: mail(), request: write }, &line(r#"{"Dns":{"Write":{"turn_mx":true}}}"#));
     let stop = imports::Stop { account: "lea".into() };
-    assert_sent_as(Mail { service: mail(), ask: stop }, &line(r#"{"Imports":{"Stop":{"account":"lea"}}}"#));
+    assert_sent_as(
+        Mail { service: mail(), request: stop },
+        &line(r#"{"Imports":{"Stop":{"account":"lea"}}}"#),
+    );
 
     assert_sent_as(
         Update(updates::Show { service: mail() }),

@@ -1,7 +1,7 @@
 //! Shows an app's files as a [`FileTree`] over the connection to its radiator, so that databases can be recognised.
 
-use super::asking::{UnexpectedResponse, entry_at, list_folder};
 use super::container_paths::PartView;
+use super::requests::{UnexpectedResponse, entry_at, list_folder};
 use crate::attributes::RawPath;
 use crate::entry_version::EntryVersion;
 use crate::live_orders::{ListedEntry, ListedKind, LiveOrder, LiveResponse};
@@ -30,7 +30,7 @@ impl AppTree<'_> {
 
     /// Whether `place` is a folder, with no link or file on the way to it.
     fn is_folder(&mut self, place: &Path) -> anyhow::Result<bool> {
-        match LiveOrder::Versions(vec![RawPath::of(place)]).ask(self.connection, &[])? {
+        match LiveOrder::Versions(vec![RawPath::of(place)]).send(self.connection, &[])? {
             LiveResponse::Versions(versions) => Ok(versions == [EntryVersion::Folder]),
             _ => Err(UnexpectedResponse.into()),
         }
@@ -63,7 +63,7 @@ impl AppTree<'_> {
 
     fn first_bytes(&mut self, file: &Path) -> anyhow::Result<Vec<u8>> {
         let Some(place) = self.place(file) else { return Ok(Vec::new()) };
-        match LiveOrder::Head(RawPath::of(place)).ask(self.connection, &[])? {
+        match LiveOrder::Head(RawPath::of(place)).send(self.connection, &[])? {
             LiveResponse::Head(bytes) => Ok(bytes),
             _ => Err(UnexpectedResponse.into()),
         }

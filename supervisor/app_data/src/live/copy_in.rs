@@ -1,9 +1,9 @@
 //! `thermidor cp` into an app, and the emptying of an inbox.
 
 use super::app_tree::AppTree;
-use super::asking::{entry_at, volume_facts};
 use super::container_paths::{PartView, joined};
 use super::database_copy::{CopyEnd, DatabaseCopies};
+use super::requests::{entry_at, volume_facts};
 use super::upload::{Upload, UploadOutcome};
 use super::writers::open_for_writing;
 use crate::entry_version::EntryVersion;

@@ -2,10 +2,10 @@
 //! none is created that leads out of the copy.
 
 use super::app_tree::AppTree;
-use super::asking::{entry_at, list_folder, read_chunks};
 use super::container_paths::{PartView, joined, rooted};
 use super::copy_in::{CopyEnds, CopyTally};
 use super::database_copy::{CopyEnd, DatabaseCopies, DatabaseCopy, DatabaseRefusal, put_in_place};
+use super::requests::{entry_at, list_folder, read_chunks};
 use super::writers::open_for_writing;
 use crate::attributes::{FileAttributes, RawPath};
 use crate::live_orders::{BYTES_MAX, ENTRIES_MAX, ListedEntry, ListedKind, WantedChunk};

@@ -1,9 +1,9 @@
 //! Both ends of a database's way into a volume.
 
-use super::asking::UnexpectedResponse;
 use super::container_paths::{PartView, joined};
 use super::copy_in::CopyTally;
 use super::database_copy::{DatabaseCopy, DatabaseRefusal, has_begun, put_in_place};
+use super::requests::UnexpectedResponse;
 use super::upload::{Upload, UploadOutcome};
 use super::volume_end::folder_like_parent;
 use crate::attributes::RawPath;
@@ -27,7 +27,7 @@ impl DatabaseCopy {
         if !self.is_there {
             return Ok(());
         }
-        match LiveOrder::IsStopped.ask(connection, &[])? {
+        match LiveOrder::IsStopped.send(connection, &[])? {
             LiveResponse::IsStopped(true) => Ok(()),
             LiveResponse::IsStopped(false) => bail!(self.app_runs()),
             _ => bail!(UnexpectedResponse),

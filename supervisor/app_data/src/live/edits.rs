@@ -2,10 +2,10 @@
 //! sent, so three versions are compared: that one, this machine's and the app's. Record and plan are files with a line
 //! for each entry, in the order of the walk, so neither is ever in memory.
 
-use super::asking::{UnexpectedResponse, entry_at, volume_facts};
 use super::copy_out::read_file;
 use super::edited_databases::{EditedDatabase, EditedDatabases};
 use super::followed::{FolderBeginning, FollowedFolder};
+use super::requests::{UnexpectedResponse, entry_at, volume_facts};
 use super::upload::{Upload, UploadOutcome};
 use super::writers::WrittenFiles;
 use crate::archive::FileArchive;
@@ -231,7 +231,9 @@ impl FolderEdits {
         let hash = hash_of(&file.body)?;
         let mode_now = file.attributes.mode;
         let order = LiveOrder::Conflict { path: path.clone(), source: hash.clone() };
-        let LiveResponse::Conflict(conflict) = order.ask(connection, &[])? else { bail!(UnexpectedResponse) };
+        let LiveResponse::Conflict(conflict) = order.send(connection, &[])? else {
+            bail!(UnexpectedResponse)
+        };
         let Some((in_app, mode)) = conflict else { return Ok(()) };
 
         self.summary.conflicts.add(&self.folder.shown(at));
@@ -277,7 +279,7 @@ impl FolderEdits {
         let mut in_app = if paths.is_empty() {
             Vec::new().into_iter()
         } else {
-            match LiveOrder::Versions(paths).ask(connection, &[])? {
+            match LiveOrder::Versions(paths).send(connection, &[])? {
                 LiveResponse::Versions(all) => all.into_iter(),
                 _ => bail!(UnexpectedResponse),
             }
@@ -424,7 +426,7 @@ impl FolderEdits {
             let PlannedEntry { mut sent, edit } = planned?;
             if let Some(edit) = edit.filter(|edit| has_arrived(sent.path.as_path(), edit)) {
                 if let Some(source) = self.settings_hash.clone() {
-                    LiveOrder::Resolve { path: sent.path.clone(), source }.ask(connection, &[])?;
+                    LiveOrder::Resolve { path: sent.path.clone(), source }.send(connection, &[])?;
                 }
                 sent.version = edit.here;
                 sent.mode = Some(edit.mode);

@@ -1,6 +1,6 @@
 //! Sends entries to a volume in batches. The app sees a file only when it is whole and durable.
 
-use super::asking::UnexpectedResponse;
+use super::requests::UnexpectedResponse;
 use super::volume_end::uploads;
 use crate::attributes::{FileAttributes, RawPath};
 use crate::entry_version::EntryVersion;
@@ -95,7 +95,7 @@ impl<'a> Upload<'a> {
         let sent = fill(&mut upload).and_then(|()| upload.flush());
         if upload.step > 0 {
             let _discarded_later_as_abandoned =
-                upload.connection.ask(CopyOrder::Live(LiveOrder::Discard { upload: id }), &[]);
+                upload.connection.request(CopyOrder::Live(LiveOrder::Discard { upload: id }), &[]);
         }
         sent
     }
@@ -152,7 +152,7 @@ impl<'a> Upload<'a> {
     /// Returns whether the database was placed.
     pub fn place_database(&mut self, placement: DatabasePlacement) -> anyhow::Result<bool> {
         match (LiveOrder::PlaceDatabase { upload: self.id, step: self.step, placement })
-            .ask(self.connection, &[])?
+            .send(self.connection, &[])?
         {
             LiveResponse::Placed(placed) => Ok(placed == [true]),
             _ => bail!(UnexpectedResponse),
@@ -168,7 +168,7 @@ impl<'a> Upload<'a> {
         let upload = self.id;
         let step = self.step;
         LiveOrder::Stage { upload, step, chunks: take(&mut self.chunks) }
-            .ask(self.connection, &self.bytes)?;
+            .send(self.connection, &self.bytes)?;
         self.sent_bytes += self.bytes.len() as u64;
         self.connection.show_progress(self.sent_bytes);
         self.bytes.clear();
@@ -180,7 +180,7 @@ impl<'a> Upload<'a> {
         self.sent_entries += self.complete.len();
         self.complete_weight = 0;
         let (sources, entries): (Vec<_>, Vec<_>) = take(&mut self.complete).into_iter().unzip();
-        let placed = match (LiveOrder::Place { upload, step, entries }).ask(self.connection, &[])? {
+        let placed = match (LiveOrder::Place { upload, step, entries }).send(self.connection, &[])? {
             LiveResponse::Placed(placed) if placed.len() == sources.len() => placed,
             _ => bail!(UnexpectedResponse),
         };

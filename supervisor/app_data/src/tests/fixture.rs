@@ -79,7 +79,7 @@ pub struct TestLine {
 }
 
 impl Destination for TestLine {
-    fn ask(&mut self, order: CopyOrder, bytes: &[u8]) -> anyhow::Result<CopyResponse> {
+    fn request(&mut self, order: CopyOrder, bytes: &[u8]) -> anyhow::Result<CopyResponse> {
         (self.before)(&order);
         let arrives = self.breaks.filter(|(number, _)| *number == self.asked).map(|(_, arrives)| arrives);
         self.asked += 1;

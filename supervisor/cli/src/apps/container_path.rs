@@ -5,8 +5,8 @@ use crate::arguments::refused;
 use std::path::Path;
 use std::time::Duration;
 use thermidor_api::CommandError;
-use thermidor_app_data::live::asking::UnexpectedResponse;
 use thermidor_app_data::live::container_paths::{ContainerPathError, PartView, is_volume_path, rooted};
+use thermidor_app_data::live::requests::UnexpectedResponse;
 use thermidor_app_data::live_orders::{ImageVolumes, LiveOrder, LiveResponse};
 use thermidor_host::paths::Paths;
 use thermidor_model::spec::AppSpec;
@@ -52,7 +52,7 @@ pub fn part_view(
 
 /// The volumes that an app's images declare.
 pub fn image_volumes(paths: &Paths, name: &ServiceName) -> anyhow::Result<ImageVolumes> {
-    match LiveOrder::ImageVolumes.ask(&mut CopyConnection::waiting(paths, name, 0, RADIATOR_TIMEOUT), &[])? {
+    match LiveOrder::ImageVolumes.send(&mut CopyConnection::waiting(paths, name, 0, RADIATOR_TIMEOUT), &[])? {
         LiveResponse::ImageVolumes(images) => Ok(images),
         _ => Err(UnexpectedResponse.into()),
     }

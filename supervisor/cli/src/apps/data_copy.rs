@@ -141,7 +141,7 @@ impl<'a> CopyConnection<'a> {
 }
 
 impl Destination for CopyConnection<'_> {
-    fn ask(&mut self, order: CopyOrder, bytes: &[u8]) -> anyhow::Result<CopyResponse> {
+    fn request(&mut self, order: CopyOrder, bytes: &[u8]) -> anyhow::Result<CopyResponse> {
         ensure!(!self.is_cancelled.load(Ordering::SeqCst), "the copy was interrupted");
         if matches!(order, CopyOrder::Begin) {
             self.session = rand::random();

@@ -100,7 +100,7 @@ fn lowercase(typed: &str) -> Result<String, Infallible> {
 
 /// Returns once the server follows the change that was just made.
 fn await_changes(paths: &Paths, service: &ServiceName) -> Result<(), CommandError> {
-    if !client::call(paths, request::Mail { service: service.clone(), ask: AwaitChanges })? {
+    if !client::call(paths, request::Mail { service: service.clone(), request: AwaitChanges })? {
         eprintln!("{service} is not running, so this takes effect when it starts");
     }
     Ok(())
@@ -111,7 +111,7 @@ fn await_changes(paths: &Paths, service: &ServiceName) -> Result<(), CommandErro
 pub fn await_secret(paths: &Paths, before: &State, secret: &str) -> Result<(), CommandError> {
     for (service, settings) in before.mail_services() {
         if settings.accounts.values().any(|account| account.password.0 == secret) {
-            client::call(paths, request::Mail { service: service.clone(), ask: AwaitChanges })?;
+            client::call(paths, request::Mail { service: service.clone(), request: AwaitChanges })?;
         }
     }
     Ok(())
@@ -131,7 +131,7 @@ pub fn await_declared_changes(paths: &Paths, before: &State) -> Result<(), Comma
             || before.mail_recipients(service) != now.mail_recipients(service)
             || secrets.iter().any(|name| before.secrets.get(*name) != now.secrets.get(*name));
         if has_changed && now.awaited_mail_secret(service, settings).is_none() {
-            client::call(paths, request::Mail { service: service.clone(), ask: AwaitChanges })?;
+            client::call(paths, request::Mail { service: service.clone(), request: AwaitChanges })?;
         }
     }
     Ok(())
@@ -204,7 +204,7 @@ fn set_quota(paths: &Paths, service: ServiceName, account: String, size: &str) -
     let account = account_named(paths, &service, account)?;
     let quota = bytes.map_or_else(|| "that of home.yaml, if it has one".to_owned(), format::bytes);
     let done = format!("the quota of {account} is now {quota}");
-    client::call(paths, request::Mail { service: service.clone(), ask: SetQuota { account, bytes } })?;
+    client::call(paths, request::Mail { service: service.clone(), request: SetQuota { account, bytes } })?;
     eprintln!("{done}");
     await_changes(paths, &service)
 }
@@ -308,15 +308,15 @@ pub fn alias(paths: &Paths, service: ServiceName, verb: AliasArgs) -> Result<(),
     };
     let done = match verb {
         AliasArgs::Ls(output) => {
-            let lines: Vec<AliasLine> = client::call(paths, request::Mail { service, ask: Aliases })?;
+            let lines: Vec<AliasLine> = client::call(paths, request::Mail { service, request: Aliases })?;
             let row = |line: AliasLine| [line.alias, line.accounts.join(" "), line.from];
             return print_rows(lines, output.format, ["ALIAS", "ACCOUNTS", "SET IN"], row);
         }
         AliasArgs::Add { alias, accounts } => {
             let accounts = named(accounts)?;
             let done = format!("mail for {alias} now reaches {}", accounts.join(", "));
-            let ask = AddAlias { alias, accounts: accounts.into_iter().collect() };
-            client::call(paths, request::Mail { service: service.clone(), ask })?;
+            let request = AddAlias { alias, accounts: accounts.into_iter().collect() };
+            client::call(paths, request::Mail { service: service.clone(), request })?;
             done
         }
         AliasArgs::Rm { alias, accounts } => {
@@ -326,8 +326,8 @@ pub fn alias(paths: &Paths, service: ServiceName, verb: AliasArgs) -> Result<(),
             } else {
                 format!("{alias} no longer leads to {}", accounts.join(", "))
             };
-            let ask = RemoveAlias { alias, accounts: accounts.into_iter().collect() };
-            client::call(paths, request::Mail { service: service.clone(), ask })?;
+            let request = RemoveAlias { alias, accounts: accounts.into_iter().collect() };
+            client::call(paths, request::Mail { service: service.clone(), request })?;
             done
         }
     };
@@ -340,14 +340,14 @@ pub fn app_password(paths: &Paths, service: ServiceName, verb: AppPasswordArgs) 
     match verb {
         AppPasswordArgs::Ls(output) => {
             let lines: Vec<AppPasswordLine> =
-                client::call(paths, request::Mail { service, ask: AppPasswords })?;
+                client::call(paths, request::Mail { service, request: AppPasswords })?;
             let row = |line: AppPasswordLine| [line.account, line.label, local_time(line.made_ms)];
             print_rows(lines, output.format, ["ACCOUNT", "LABEL", "MADE"], row)
         }
         AppPasswordArgs::Add { account, label } => {
             let account = account_named(paths, &service, account)?;
-            let ask = AddAppPassword { account, label };
-            let password: String = client::call(paths, request::Mail { service: service.clone(), ask })?;
+            let request = AddAppPassword { account, label };
+            let password: String = client::call(paths, request::Mail { service: service.clone(), request })?;
             eprintln!(
                 "Type this in place of the account's password. It is not shown again, and holds until that is changed."
             );
@@ -356,8 +356,8 @@ pub fn app_password(paths: &Paths, service: ServiceName, verb: AppPasswordArgs) 
         }
         AppPasswordArgs::Rm { account, label } => {
             let account = account_named(paths, &service, account)?;
-            let ask = RemoveAppPassword { account, label };
-            client::call(paths, request::Mail { service: service.clone(), ask })?;
+            let request = RemoveAppPassword { account, label };
+            client::call(paths, request::Mail { service: service.clone(), request })?;
             await_changes(paths, &service)
         }
     }
@@ -371,7 +371,7 @@ fn list_accounts(paths: &Paths, service: ServiceName, format: Format) -> Result<
         return print_rows(lines, format, ["ACCOUNT", "ALIASES", "SET IN"], row);
     }
 
-    match client::call(paths, request::Mail { service, ask: UsedSpace }) {
+    match client::call(paths, request::Mail { service, request: UsedSpace }) {
         Ok(used) => {
             for line in &mut lines {
                 line.used_bytes = line.address.split_once('@').and_then(|(name, _)| used.get(name)).copied();

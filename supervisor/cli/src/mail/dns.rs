@@ -38,19 +38,19 @@ struct VersionedReport<'a> {
     report: &'a DnsReport,
 }
 
-fn ask<A: TypedRequest<Table = DnsRequest>>(
+fn send_request<A: TypedRequest<Table = DnsRequest>>(
     paths: &Paths,
     service: &ServiceName,
-    ask: A,
+    request: A,
 ) -> Result<A::Response, CommandError> {
-    client::wait_for(paths, request::Mail { service: service.clone(), ask })
+    client::wait_for(paths, request::Mail { service: service.clone(), request })
 }
 
 /// Returns the records as they are, after writing them if that is asked for.
 fn report(paths: &Paths, service: &ServiceName, write: Option<Write>) -> Result<DnsReport, CommandError> {
     match write {
-        Some(write) => ask(paths, service, write),
-        None => ask(paths, service, Show),
+        Some(write) => send_request(paths, service, write),
+        None => send_request(paths, service, Show),
     }
 }
 
@@ -80,7 +80,7 @@ pub(super) fn records(
     let question = "Mail for an address without an account here would be returned, and the router must forward port 25.\n\
         Write the records that wait, so that mail comes here and no longer to the old provider?";
     if may_ask && has_waiting(&report) && confirmed(question)? {
-        report = ask(paths, service, Write { turn_mx: true })?;
+        report = send_request(paths, service, Write { turn_mx: true })?;
         print_written(&report)?;
     }
 
@@ -163,7 +163,7 @@ fn zone_file(report: &DnsReport) -> String {
 }
 
 pub fn check(paths: &Paths, service: ServiceName, format: Format) -> Result<(), CommandError> {
-    let findings: Vec<CheckFinding> = ask(paths, &service, Check)?;
+    let findings: Vec<CheckFinding> = send_request(paths, &service, Check)?;
     let problems = findings.iter().filter(|finding| finding.verdict == CheckVerdict::Problem).count();
     let is_blind = findings.iter().all(is_inconclusive);
     match format {
@@ -191,14 +191,14 @@ pub(super) fn check_before(
     service: &ServiceName,
     settings: MailSpec,
 ) -> Result<Vec<CheckFinding>, CommandError> {
-    let findings = ask(paths, service, CheckBefore { settings: Box::new(settings) })?;
+    let findings = send_request(paths, service, CheckBefore { settings: Box::new(settings) })?;
     show_as_steps(&findings);
     Ok(findings)
 }
 
 /// Shows all findings about a service as steps. A problem is no error.
 pub(super) fn check_again(paths: &Paths, service: &ServiceName) -> Result<(), CommandError> {
-    let findings = ask(paths, service, Check)?;
+    let findings = send_request(paths, service, Check)?;
     show_as_steps(&findings);
     Ok(())
 }

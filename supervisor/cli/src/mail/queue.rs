@@ -54,18 +54,18 @@ pub struct TestArgs {
     from: Option<String>,
 }
 
-fn ask<A: TypedRequest<Table = QueueRequest>>(
+fn send_request<A: TypedRequest<Table = QueueRequest>>(
     paths: &Paths,
     service: &ServiceName,
-    ask: A,
+    request: A,
 ) -> Result<A::Response, CommandError> {
-    client::call(paths, request::Mail { service: service.clone(), ask })
+    client::call(paths, request::Mail { service: service.clone(), request })
 }
 
 pub fn queue(paths: &Paths, service: ServiceName, args: QueueArgs) -> Result<(), CommandError> {
     match args.verb.unwrap_or(QueueVerb::Ls(Output::TABLE)) {
         QueueVerb::Ls(Output { format, .. }) => {
-            let queue: MailQueue = ask(paths, &service, List)?;
+            let queue: MailQueue = send_request(paths, &service, List)?;
             if format != Format::Table {
                 return print(
                     &json!({ "version": VERSION, "items": queue.messages, "held": queue.held }),
@@ -75,7 +75,7 @@ pub fn queue(paths: &Paths, service: ServiceName, args: QueueArgs) -> Result<(),
             print_line(&queue_text(&queue));
         }
         QueueVerb::Retry { ids } => {
-            ask(paths, &service, Retry { ids })?;
+            send_request(paths, &service, Retry { ids })?;
             eprintln!("delivery is tried now: `thermidor mail queue` shows what still waits");
         }
         QueueVerb::Rm { ids, yes } => {
@@ -84,7 +84,7 @@ pub fn queue(paths: &Paths, service: ServiceName, args: QueueArgs) -> Result<(),
                     CommandError::new("nothing was deleted").with_hint("`--yes` deletes without asking")
                 );
             }
-            ask(paths, &service, Remove { ids })?;
+            send_request(paths, &service, Remove { ids })?;
         }
     }
     Ok(())
@@ -118,7 +118,7 @@ fn queue_text(queue: &MailQueue) -> String {
 
 pub fn test(paths: &Paths, service: ServiceName, args: TestArgs) -> Result<(), CommandError> {
     let TestArgs { address, from } = args;
-    let sent: SentTest = ask(paths, &service, SendTest { to: address.clone(), from })?;
+    let sent: SentTest = send_request(paths, &service, SendTest { to: address.clone(), from })?;
     eprintln!("sending from {} to {address}", sent.from);
 
     let began = Instant::now();
@@ -129,7 +129,8 @@ pub fn test(paths: &Paths, service: ServiceName, args: TestArgs) -> Result<(), C
     };
     while began.elapsed() < TEST_TIMEOUT {
         std::thread::sleep(POLL_INTERVAL);
-        let attempts: Vec<DeliveryAttempt> = ask(paths, &service, FollowTest { token: sent.token.clone() })?;
+        let attempts: Vec<DeliveryAttempt> =
+            send_request(paths, &service, FollowTest { token: sent.token.clone() })?;
         for attempt in attempts.iter().skip(shown) {
             print_line(&format!("{}: {}", attempt.server.as_deref().unwrap_or("no server"), attempt.answer));
             match attempt.end {

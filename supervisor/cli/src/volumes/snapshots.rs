@@ -19,7 +19,7 @@ pub struct SnapshotArgs {
     on: Option<RadiatorName>,
 }
 
-pub fn ask(
+pub fn send_request(
     paths: &Paths,
     volume: &VolumeName,
     on: Option<RadiatorName>,
@@ -47,7 +47,7 @@ pub fn take(
         Some(name) => name,
         None => default_name()?,
     };
-    let list = ask(paths, volume, on, SnapshotCommand::Take { name: name.clone() })?;
+    let list = send_request(paths, volume, on, SnapshotCommand::Take { name: name.clone() })?;
 
     list.warning.iter().for_each(|warning| eprintln!("warning: {warning}"));
     eprintln!(
@@ -69,7 +69,7 @@ fn row(line: &SnapshotLine) -> [String; 6] {
 }
 
 pub fn list(paths: &Paths, volume: &VolumeName, format: Format) -> Result<(), CommandError> {
-    let list = ask(paths, volume, None, SnapshotCommand::List)?;
+    let list = send_request(paths, volume, None, SnapshotCommand::List)?;
     for silent in &list.silent {
         eprintln!("warning: no answer from {silent}; its snapshots are missing");
     }
@@ -79,7 +79,7 @@ pub fn list(paths: &Paths, volume: &VolumeName, format: Format) -> Result<(), Co
 
 /// Prints only the path to standard output, for scripts; the radiator's name goes to standard error.
 pub fn mount(paths: &Paths, SnapshotArgs { volume, name, on }: SnapshotArgs) -> Result<(), CommandError> {
-    let list = ask(paths, &volume, on, SnapshotCommand::Mount { name })?;
+    let list = send_request(paths, &volume, on, SnapshotCommand::Mount { name })?;
     let Some(mount) = &list.mount else {
         return Err(CommandError::new("the daemon's answer has no mount point"));
     };
@@ -89,13 +89,13 @@ pub fn mount(paths: &Paths, SnapshotArgs { volume, name, on }: SnapshotArgs) -> 
 }
 
 pub fn unmount(paths: &Paths, SnapshotArgs { volume, name, on }: SnapshotArgs) -> Result<(), CommandError> {
-    let list = ask(paths, &volume, on, SnapshotCommand::Unmount { name: name.clone() })?;
+    let list = send_request(paths, &volume, on, SnapshotCommand::Unmount { name: name.clone() })?;
     eprintln!("Unmounted the snapshot {name} of {volume} on {}.", holder_name(&list));
     Ok(())
 }
 
 pub fn remove(paths: &Paths, SnapshotArgs { volume, name, on }: SnapshotArgs) -> Result<(), CommandError> {
-    let list = ask(paths, &volume, on, SnapshotCommand::Remove { name: name.clone() })?;
+    let list = send_request(paths, &volume, on, SnapshotCommand::Remove { name: name.clone() })?;
     eprintln!("Deleted the snapshot {name} of {volume} on {}.", holder_name(&list));
     Ok(())
 }

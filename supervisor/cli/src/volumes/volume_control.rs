@@ -112,15 +112,15 @@ pub fn remove_volume(paths: &Paths, volume: VolumeName, yes: bool) -> Result<(),
 
 /// `thermidor volume repair`: has a volume's file system checked in full, and waits for the result.
 pub fn repair(paths: &Paths, volume: &VolumeName, accept_loss: bool) -> Result<(), CommandError> {
-    let ask = |begin| client::call(paths, request::RepairVolume { volume: volume.clone(), begin });
-    let place = ask(Some(FullCheck { accept_loss }))?.map(|begun| begun.radiator);
+    let request = |begin| client::call(paths, request::RepairVolume { volume: volume.clone(), begin });
+    let place = request(Some(FullCheck { accept_loss }))?.map(|begun| begun.radiator);
     eprintln!(
         "Checking the file system of {volume}; its service is stopped meanwhile. Ctrl-C does not stop the check."
     );
 
     loop {
         std::thread::sleep(POLL_INTERVAL);
-        let Some(now) = ask(None)? else { continue };
+        let Some(now) = request(None)? else { continue };
         let is_there = place.as_ref() == Some(&now.radiator);
         match (&now.health.damage, now.health.checked, &now.lost_and_found) {
             (Some(damage @ Damage::Unrepaired(_)), ..) => {

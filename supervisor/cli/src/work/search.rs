@@ -63,13 +63,13 @@ enum FeedError {
 
 /// Requests the feed until it can be parsed. YaCy leaves out a first hit that takes over 10 s, but not the comma after
 /// it. Its search goes on meanwhile.
-fn read_feed(mut ask: impl FnMut() -> Result<String, YacyError>) -> Result<Feed, FeedError> {
+fn read_feed(mut request: impl FnMut() -> Result<String, YacyError>) -> Result<Feed, FeedError> {
     for _ in 1..ATTEMPTS_MAX {
-        if let Ok(feed) = serde_json::from_str(&ask()?) {
+        if let Ok(feed) = serde_json::from_str(&request()?) {
             return Ok(feed);
         }
     }
-    serde_json::from_str(&ask()?).map_err(FeedError::Unreadable)
+    serde_json::from_str(&request()?).map_err(FeedError::Unreadable)
 }
 
 pub fn main(paths: &Paths, args: &SearchArgs) -> Result<(), CommandError> {

@@ -81,7 +81,7 @@ async fn handle(
     names: Result<RawPathParams, RawPathParamsRejection>,
 ) -> HandlerResult {
     // The daemon checks again. Checking here first keeps a stranger from learning what else is wrong.
-    visit.daemon.ask(WhoAmI).await?.ensure(route.needs)?;
+    visit.daemon.request(WhoAmI).await?.ensure(route.needs)?;
 
     let mut values = visit.query();
     if let Some(unknown) = values.keys().find(|given| route.query.iter().all(|(name, ..)| name != given)) {

@@ -157,7 +157,7 @@ fn listing(items: Vec<impl Serialize>) -> HandlerResult {
 }
 
 async fn carry_out(call: &Call, action: PageAction) -> HandlerResult {
-    let mut report = call.visit.daemon.ask(Act { action }).await?;
+    let mut report = call.visit.daemon.request(Act { action }).await?;
     match report.error.take() {
         Some(error) => Err(error),
         None => Ok(json(if report.has_ended { StatusCode::OK } else { StatusCode::ACCEPTED }, &report)),
@@ -165,18 +165,18 @@ async fn carry_out(call: &Call, action: PageAction) -> HandlerResult {
 }
 
 async fn status(call: Call) -> HandlerResult {
-    ok(call.visit.daemon.ask(Relayed(request::Status)).await?)
+    ok(call.visit.daemon.request(Relayed(request::Status)).await?)
 }
 
 async fn problems(call: Call) -> HandlerResult {
-    let view = call.visit.daemon.ask(View).await?;
+    let view = call.visit.daemon.request(View).await?;
     listing(Verdict::in_status(&view.status, view.now_ms).problems)
 }
 
 async fn stream(call: Call) -> HandlerResult {
     Ok(streamed("text/event-stream", |events| async move {
         let mut changes = call.visit.shared.site.clone();
-        while let Ok(view) = call.visit.daemon.ask(View).await
+        while let Ok(view) = call.visit.daemon.request(View).await
             && events.send(event("status", &serde_json::json!(view.status))).await.is_ok()
         {
             next_poll(&mut changes).await;
@@ -185,7 +185,7 @@ async fn stream(call: Call) -> HandlerResult {
 }
 
 async fn energy(call: Call) -> HandlerResult {
-    ok(call.visit.daemon.ask(Relayed(request::Energy { month: call.optional("month")? })).await?)
+    ok(call.visit.daemon.request(Relayed(request::Energy { month: call.optional("month")? })).await?)
 }
 
 async fn history(call: Call) -> HandlerResult {
@@ -193,7 +193,7 @@ async fn history(call: Call) -> HandlerResult {
     let from_ms = call.optional("from")?.unwrap_or(until_ms.saturating_sub(DAY_MS));
     let step_ms = call.optional::<u32>("step")?.map_or(STEP_MS, |seconds| 1000 * u64::from(seconds));
     let curve = Curve { radiator: call.name()?, from_ms: from_ms - from_ms % STEP_MS, until_ms, step_ms };
-    listing(call.visit.daemon.ask(curve).await?)
+    listing(call.visit.daemon.request(curve).await?)
 }
 
 async fn events(call: Call) -> HandlerResult {
@@ -202,11 +202,11 @@ async fn events(call: Call) -> HandlerResult {
 }
 
 async fn backups(call: Call) -> HandlerResult {
-    listing(call.visit.daemon.ask(Relayed(request::Backups)).await?.items)
+    listing(call.visit.daemon.request(Relayed(request::Backups)).await?.items)
 }
 
 async fn explanation(call: Call) -> HandlerResult {
-    ok(call.visit.daemon.ask(Relayed(request::Explain { service: call.name()? })).await?)
+    ok(call.visit.daemon.request(Relayed(request::Explain { service: call.name()? })).await?)
 }
 
 async fn logs(call: Call) -> HandlerResult {
@@ -216,7 +216,7 @@ async fn logs(call: Call) -> HandlerResult {
     let is_followed =
         call.values.get("follow").is_some_and(String::is_empty) || call.optional("follow")? == Some(true);
 
-    let view = call.visit.daemon.ask(View).await?;
+    let view = call.visit.daemon.request(View).await?;
     load::ensure_shown(&crate::screens::Screen::App(service.clone()), &view)?;
     let logs_request = |tail, follow| {
         Relayed(request::Logs {
@@ -247,6 +247,6 @@ async fn logs(call: Call) -> HandlerResult {
 }
 
 async fn all_metrics(call: Call) -> HandlerResult {
-    let text = metrics::text(&*call.visit.daemon.ask(View).await?);
+    let text = metrics::text(&*call.visit.daemon.request(View).await?);
     Ok(typed(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", text))
 }

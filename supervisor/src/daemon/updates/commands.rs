@@ -52,7 +52,7 @@ impl Updates {
             }
             UpdateRequest::Order { service, order, reply } => reply.with(self.order(&service, order).await?),
             UpdateRequest::Prepared { service, versions, reply } => {
-                reply.with(self.ask_active(state, PreparedQuery { service, versions }).await)
+                reply.with(self.query_active(state, PreparedQuery { service, versions }).await)
             }
         }
     }

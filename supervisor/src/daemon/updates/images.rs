@@ -63,7 +63,7 @@ impl Updates {
     }
 
     /// Returns why the active radiator could not start an app in these versions yet, or `None` if it could.
-    pub(super) async fn ask_active(&self, state: &State, query: PreparedQuery) -> Option<String> {
+    pub(super) async fn query_active(&self, state: &State, query: PreparedQuery) -> Option<String> {
         let service = &query.service;
         let Some(active) = state.active_radiator(service) else {
             return Some(format!("{service} has no radiator yet; `thermidor explain {service}` says why"));

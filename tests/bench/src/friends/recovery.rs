@@ -137,7 +137,7 @@ fn wait_for_whole_inbox(home: &Home) -> Result<()> {
     loop {
         let is_whole = || -> Result<bool, ImapError> {
             let mut session = Imap::open(at, USER, PASSWORD)?;
-            Ok(session.ask("SELECT INBOX")?.iter().any(|line| line.eq_ignore_ascii_case(&all)))
+            Ok(session.request("SELECT INBOX")?.iter().any(|line| line.eq_ignore_ascii_case(&all)))
         };
         let last = match home.lab.as_client(is_whole)? {
             Ok(true) => return Ok(()),

@@ -48,7 +48,7 @@ fn send(server: Ipv4Addr) -> Result<()> {
 }
 
 fn count(imap: &mut Imap) -> Result<usize> {
-    let response = imap.ask("STATUS INBOX (MESSAGES)").map_err(to_error)?;
+    let response = imap.request("STATUS INBOX (MESSAGES)").map_err(to_error)?;
     let number = response.iter().find_map(|line| line.split_once("(MESSAGES ")?.1.strip_suffix(')'));
     Ok(number.with_context(|| format!("no count in {response:?}"))?.parse()?)
 }
@@ -101,7 +101,7 @@ pub fn round(server: Ipv4Addr) -> Result<MailRound> {
     side_by_side(readers, |(mut reader, first)| {
         let range = format!("{first}:{}", first + MESSAGES - 1);
         for _ in 0..READINGS {
-            let response = reader.ask(&format!("FETCH {range} BODY.PEEK[]")).map_err(to_error)?;
+            let response = reader.request(&format!("FETCH {range} BODY.PEEK[]")).map_err(to_error)?;
             let lines = response.iter().filter(|line| line.as_str() == LINE).count();
             ensure!(lines == MESSAGES * LINES, "the messages {range} have {lines} lines of text");
         }
@@ -116,10 +116,10 @@ pub fn round(server: Ipv4Addr) -> Result<MailRound> {
 /// Fills the folder for [`search`] with copies of what a round has delivered.
 pub fn fill_for_search(server: Ipv4Addr, messages: usize) -> Result<()> {
     let mut imap = log_in(server)?;
-    imap.ask("CREATE Many").map_err(to_error)?;
+    imap.request("CREATE Many").map_err(to_error)?;
     imap.select("INBOX").map_err(to_error)?;
     for done in (0..messages).step_by(COPY_BATCH) {
-        imap.ask(&format!("COPY 1:{} Many", COPY_BATCH.min(messages - done))).map_err(to_error)?;
+        imap.request(&format!("COPY 1:{} Many", COPY_BATCH.min(messages - done))).map_err(to_error)?;
     }
     Ok(())
 }
@@ -129,7 +129,7 @@ pub fn search(server: Ipv4Addr, word: &str, wanted: usize) -> Result<f64> {
     let mut imap = log_in(server)?;
     imap.select("Many").map_err(to_error)?;
     let began = Instant::now();
-    let response = imap.ask(&format!("SEARCH RETURN (COUNT) BODY {word}")).map_err(to_error)?;
+    let response = imap.request(&format!("SEARCH RETURN (COUNT) BODY {word}")).map_err(to_error)?;
     let took_s = began.elapsed().as_secs_f64();
     let ending = format!(" COUNT {wanted}");
     ensure!(response.iter().any(|line| line.ends_with(&ending)), "not {wanted} with {word}: {response:?}");

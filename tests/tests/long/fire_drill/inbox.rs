@@ -46,8 +46,8 @@ impl Inbox {
         let to = address(home, 993)?;
         let fetch = || -> Result<Response, ImapError> {
             let mut session = Imap::open(to, USER, PASSWORD)?;
-            session.ask("EXAMINE INBOX")?;
-            session.ask("UID FETCH 1:* (BODY.PEEK[])")
+            session.request("EXAMINE INBOX")?;
+            session.request("UID FETCH 1:* (BODY.PEEK[])")
         };
 
         let lines = home.lab.as_client(fetch)?.map_err(|error| anyhow!("IMAP: {error:?}"))?;

@@ -28,7 +28,7 @@ impl Export<'_> {
         volume: &VolumeName,
         order: SnapshotCommand,
     ) -> Result<SnapshotList, CommandError> {
-        snapshots::ask(self.paths, volume, Some(self.plan.radiator.clone()), order)
+        snapshots::send_request(self.paths, volume, Some(self.plan.radiator.clone()), order)
     }
 
     /// Removes the snapshots of exports that were killed, unless another export runs. The calling export counts as

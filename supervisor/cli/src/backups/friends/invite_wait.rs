@@ -14,13 +14,13 @@ const POLLS_AFTER_USE_MAX: u32 = 4;
 
 pub(super) trait InviteEnvironment {
     /// The friends and the code, as the home has them now.
-    fn ask(&mut self) -> Result<FriendList, CommandError>;
+    fn poll(&mut self) -> Result<FriendList, CommandError>;
     /// Sleeps for [`POLL_INTERVAL`].
     fn pause(&mut self);
     /// Returns the time in Unix milliseconds.
     fn now_ms(&self) -> u64;
     /// Prints a message for the user.
-    fn tell(&mut self, text: &str);
+    fn notify(&mut self, text: &str);
 }
 
 /// Waits until a home has paired with the code. `before` are the friends from before the code was created.
@@ -34,12 +34,12 @@ pub(super) fn wait(
 
     loop {
         environment.pause();
-        let list = match environment.ask() {
+        let list = match environment.poll() {
             Ok(list) => list,
             // The code is part of the home's state, so it stays valid while the daemon restarts.
             Err(error) if failed_polls < FAILED_POLLS_MAX => {
                 if failed_polls == 0 {
-                    environment.tell(&format!("{}. The code stays valid; still waiting.", error.text));
+                    environment.notify(&format!("{}. The code stays valid; still waiting.", error.text));
                 }
                 failed_polls += 1;
                 continue;
@@ -55,7 +55,7 @@ pub(super) fn wait(
             }
         };
         if std::mem::take(&mut failed_polls) > 0 {
-            environment.tell("The daemon answers again.");
+            environment.notify("The daemon answers again.");
         }
 
         if let Some(met) = list.items.iter().find(|line| is_new(line, before)) {
@@ -106,7 +106,7 @@ mod tests {
     }
 
     impl InviteEnvironment for FakeEnvironment {
-        fn ask(&mut self) -> Result<FriendList, CommandError> {
+        fn poll(&mut self) -> Result<FriendList, CommandError> {
             self.polls += 1;
             assert!(self.polls < 1000, "it waits for ever");
             match self.responses.len() {
@@ -123,7 +123,7 @@ mod tests {
             self.now_ms
         }
 
-        fn tell(&mut self, text: &str) {
+        fn notify(&mut self, text: &str) {
             self.messages.push(text.to_owned());
         }
     }

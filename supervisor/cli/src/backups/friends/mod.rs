@@ -166,7 +166,7 @@ pub(crate) fn invite(
 struct Daemon<'a>(&'a Paths);
 
 impl invite_wait::InviteEnvironment for Daemon<'_> {
-    fn ask(&mut self) -> Result<FriendList, CommandError> {
+    fn poll(&mut self) -> Result<FriendList, CommandError> {
         friends(self.0, false)
     }
 
@@ -178,7 +178,7 @@ impl invite_wait::InviteEnvironment for Daemon<'_> {
         unix_ms()
     }
 
-    fn tell(&mut self, text: &str) {
+    fn notify(&mut self, text: &str) {
         eprintln!("{text}");
     }
 }

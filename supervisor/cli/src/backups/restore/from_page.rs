@@ -38,17 +38,17 @@ pub fn restore_part(
 }
 
 /// Sends a request, and waits until the restore has ended or makes no progress.
-pub fn carry_out(paths: &Paths, service: &ServiceName, ask: RestoreRequest) -> Result<(), CommandError> {
+pub fn carry_out(paths: &Paths, service: &ServiceName, request: RestoreRequest) -> Result<(), CommandError> {
     let before: State = client::call(paths, request::State)?;
-    let request = request::Restore { service: service.clone(), ask: ask.clone() };
-    client::call(paths, request).map_err(without_commands)?;
-    if let Some(replaced) = replaced_text(&before, service, &ask) {
+    let restore = request::Restore { service: service.clone(), request: request.clone() };
+    client::call(paths, restore).map_err(without_commands)?;
+    if let Some(replaced) = replaced_text(&before, service, &request) {
         println!("{replaced}");
     }
-    wait_until_visible(paths, service, &ask, &before)?;
+    wait_until_visible(paths, service, &request, &before)?;
 
     loop {
-        if let Some(result) = result(&client::call(paths, request::State)?, service, &ask) {
+        if let Some(result) = result(&client::call(paths, request::State)?, service, &request) {
             println!("{}", result?);
             return Ok(());
         }
@@ -60,14 +60,14 @@ pub fn carry_out(paths: &Paths, service: &ServiceName, ask: RestoreRequest) -> R
 fn result(
     state: &State,
     service: &ServiceName,
-    ask: &RestoreRequest,
+    request: &RestoreRequest,
 ) -> Option<Result<String, CommandError>> {
-    if matches!(ask, RestoreRequest::Cancel) {
+    if matches!(request, RestoreRequest::Cancel) {
         return Some(Ok(format!("Nothing more is restored, and {service} goes on with what it has.")));
     }
 
     let Some(restore) = state.restores.get(service) else {
-        if matches!(ask, RestoreRequest::Keep) {
+        if matches!(request, RestoreRequest::Keep) {
             return Some(Ok("The files that were set aside are deleted.".to_owned()));
         }
         let text = state.last_restore_event(service).map(|fact| Wording::of(fact).text).unwrap_or_default();

@@ -7,7 +7,7 @@ use thermidor_model::restore::{RestoreOptions, RestoreStage};
 use thermidor_model::{ServiceName, State};
 
 /// Returns the warning for a request that replaces mailboxes, or `None` if it only adds messages or is not about mail.
-pub fn before_restore(state: &State, service: &ServiceName, ask: &RestoreRequest) -> Option<String> {
+pub fn before_restore(state: &State, service: &ServiceName, request: &RestoreRequest) -> Option<String> {
     let boxes = state.mailboxes(service)?;
     let restore = state.restores.get(service);
     let replaces_all = |options: &RestoreOptions| {
@@ -22,7 +22,7 @@ pub fn before_restore(state: &State, service: &ServiceName, ask: &RestoreRequest
             .is_none_or(|path| Path::new(path).starts_with(&boxes) || Path::new(&boxes).starts_with(path))
     };
 
-    match (ask, restore.map(|restore| restore.stage)) {
+    match (request, restore.map(|restore| restore.stage)) {
         (RestoreRequest::Begin { .. }, Some(RestoreStage::Filling { held: true })) => {
             Some(before_loss("the backup"))
         }

@@ -130,7 +130,7 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
     }
 
     let mut is_source_unknown = false;
-    let ask = if args.keep {
+    let request = if args.keep {
         RestoreRequest::Keep
     } else if args.undo {
         RestoreRequest::Undo
@@ -143,7 +143,7 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
 
     let before: State = client::call(paths, request::State)?;
     let must_confirm = !args.yes;
-    warn_of_replaced_data(&before, &service, &ask, must_confirm)?;
+    warn_of_replaced_data(&before, &service, &request, must_confirm)?;
     if args.keep && must_confirm {
         confirm_keep(&before, &service)?;
     }
@@ -154,8 +154,8 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
         confirm_empty_start(&service)?;
     }
 
-    client::call(paths, request::Restore { service: service.clone(), ask: ask.clone() })?;
-    if let Some(replaced) = replaced_text(&before, &service, &ask) {
+    client::call(paths, request::Restore { service: service.clone(), request: request.clone() })?;
+    if let Some(replaced) = replaced_text(&before, &service, &request) {
         eprintln!("{replaced}");
     }
     if is_source_unknown {
@@ -175,18 +175,18 @@ pub fn main(paths: &Paths, args: RestoreArgs) -> Result<(), CommandError> {
         eprintln!("The home carries this out; `thermidor status` shows the progress.");
         return Ok(());
     }
-    wait_until_visible(paths, &service, &ask, &before)?;
-    follow(paths, &service, &ask, &before)
+    wait_until_visible(paths, &service, &request, &before)?;
+    follow(paths, &service, &request, &before)
 }
 
 /// Prints what a request will replace, and asks for confirmation if `must_confirm` is set.
 fn warn_of_replaced_data(
     before: &State,
     service: &ServiceName,
-    ask: &RestoreRequest,
+    request: &RestoreRequest,
     must_confirm: bool,
 ) -> Result<(), CommandError> {
-    if replaces_everything(before, service, ask) {
+    if replaces_everything(before, service, request) {
         for folder in before.declared_service(service).into_iter().flat_map(|it| it.backed_up_folders()) {
             eprintln!(
                 "{folder} stays as it is; `thermidor restore {service} {folder}` brings back its files."
@@ -195,9 +195,9 @@ fn warn_of_replaced_data(
         mention_undecided(before, service);
     }
 
-    if let Some(warning) = mail_devices::before_restore(before, service, ask) {
+    if let Some(warning) = mail_devices::before_restore(before, service, request) {
         mail_devices::warn(&warning, must_confirm)?;
-    } else if must_confirm && replaces_everything(before, service, ask) {
+    } else if must_confirm && replaces_everything(before, service, request) {
         eprintln!(
             "This takes all data of {service} back to the backup, and restarts it. Everything newer is set aside, and \
              `thermidor restore {service} --undo` brings it back."
@@ -234,15 +234,15 @@ pub(crate) fn mention_undecided(state: &State, service: &ServiceName) {
 
 /// Follows a restore of all files that the home has begun since `before`.
 pub(crate) fn follow_whole(paths: &Paths, service: &ServiceName, before: &State) -> Result<(), CommandError> {
-    let ask = RestoreRequest::Begin { options: RestoreOptions::default() };
-    wait_until_visible(paths, service, &ask, before)?;
-    follow(paths, service, &ask, before)
+    let request = RestoreRequest::Begin { options: RestoreOptions::default() };
+    wait_until_visible(paths, service, &request, before)?;
+    follow(paths, service, &request, before)
 }
 
 /// Whether a request begins a restore that takes away all data that a service is using. The home refuses one while
 /// another restore is changing files.
-fn replaces_everything(state: &State, service: &ServiceName, ask: &RestoreRequest) -> bool {
-    let RestoreRequest::Begin { options } = ask else { return false };
+fn replaces_everything(state: &State, service: &ServiceName, request: &RestoreRequest) -> bool {
+    let RestoreRequest::Begin { options } = request else { return false };
     let stage = state.restores.get(service).map(|restore| restore.stage);
     let may_begin =
         matches!(stage, None | Some(RestoreStage::Filling { held: false } | RestoreStage::Swapped));
@@ -251,8 +251,8 @@ fn replaces_everything(state: &State, service: &ServiceName, ask: &RestoreReques
 }
 
 /// Returns the message for a request that has taken the place of a restore that was still waiting.
-fn replaced_text(before: &State, service: &ServiceName, ask: &RestoreRequest) -> Option<String> {
-    let RestoreRequest::Begin { options } = ask else { return None };
+fn replaced_text(before: &State, service: &ServiceName, request: &RestoreRequest) -> Option<String> {
+    let RestoreRequest::Begin { options } = request else { return None };
     let waiting = before.fetching_restore(service).filter(|waiting| waiting.options != *options)?;
     let part = before.restored_part(service, &waiting.options);
     Some(format!("This takes the place of the earlier restore of {part}, which had not ended."))
@@ -273,11 +273,11 @@ fn confirm_keep(state: &State, service: &ServiceName) -> Result<(), CommandError
 fn wait_until_visible(
     paths: &Paths,
     service: &ServiceName,
-    ask: &RestoreRequest,
+    request: &RestoreRequest,
     before: &State,
 ) -> Result<(), CommandError> {
     let began = Instant::now();
-    while !is_visible(service, ask, before, &client::call(paths, request::State)?) {
+    while !is_visible(service, request, before, &client::call(paths, request::State)?) {
         if began.elapsed() > REPLICATION_TIMEOUT {
             return Err(CommandError::new(
                 "the home carries this out, but this radiator hears nothing of it",
@@ -290,11 +290,11 @@ fn wait_until_visible(
 }
 
 /// Whether `now` has the effect of a request that was accepted after `before`.
-fn is_visible(service: &ServiceName, ask: &RestoreRequest, before: &State, now: &State) -> bool {
+fn is_visible(service: &ServiceName, request: &RestoreRequest, before: &State, now: &State) -> bool {
     let swap = |state: &State| state.restores.get(service).map(|restore| (restore.number, restore.turn));
     let has_changed = swap(now) != swap(before);
     let stage = now.restores.get(service).map(|restore| restore.stage);
-    match ask {
+    match request {
         // The restore may have ended already. A higher number alone may belong to another service's restore.
         RestoreRequest::Begin { .. } => {
             let has_ended = now.restore_since(before, service).is_none();
@@ -329,12 +329,12 @@ fn swapped_text(state: &State, service: &ServiceName, restore: &Restore) -> Stri
 /// The last line, once the service has no restore any more.
 fn end_text(
     service: &ServiceName,
-    ask: &RestoreRequest,
+    request: &RestoreRequest,
     before: &State,
     now: &State,
 ) -> Result<String, CommandError> {
     let earlier = before.restores.get(service);
-    Ok(match (ask, earlier) {
+    Ok(match (request, earlier) {
         (RestoreRequest::Begin { options }, _) => {
             let end = now.last_restore_event(service).map(Wording::of);
             let end = end.unwrap_or_else(|| Wording::new(format!("The restore of {service} has ended")));
@@ -442,7 +442,7 @@ fn with_hint(line: &RestoreLine) -> CommandError {
 fn follow(
     paths: &Paths,
     service: &ServiceName,
-    ask: &RestoreRequest,
+    request: &RestoreRequest,
     before: &State,
 ) -> Result<(), CommandError> {
     let mut last_stage = String::new();
@@ -454,7 +454,7 @@ fn follow(
         let Some(line) = home.restores.iter().find(|r| r.service == service.as_str()) else {
             write_progress(bar.clear());
             let now: State = client::call(paths, request::State)?;
-            eprintln!("Done. {}.", end_text(service, ask, before, &now)?);
+            eprintln!("Done. {}.", end_text(service, request, before, &now)?);
             return Ok(());
         };
 
@@ -475,13 +475,13 @@ fn follow(
             let now: State = client::call(paths, request::State)?;
             // This restore has ended before its swap, and the one before it is still undecided.
             if now.restore_since(before, service).is_none() {
-                eprintln!("Done. {}.", end_text(service, ask, before, &now)?);
+                eprintln!("Done. {}.", end_text(service, request, before, &now)?);
                 return Ok(());
             }
             if let Some(restore) = now.restores.get(service) {
                 eprintln!("{}.", swapped_text(&now, service, restore));
             }
-            if matches!(ask, RestoreRequest::Begin { .. })
+            if matches!(request, RestoreRequest::Begin { .. })
                 && let Some(source) = &line.source
             {
                 for remark in &source.remarks {
@@ -583,7 +583,7 @@ mod tests {
         let swapped = state_with(1, RestoreStage::Swapped, 0);
         let mut ended = state_with(2, FILLING, 0);
         ended.restores.clear();
-        for (ask, before, after) in [
+        for (request, before, after) in [
             (&begin, &filling, &state_with(2, FILLING, 0)),
             (&begin, &filling, &ended),
             (&begin, &State::default(), &ended),
@@ -591,8 +591,8 @@ mod tests {
             (&RestoreRequest::Undo, &swapped, &state_with(1, RestoreStage::Swapped, 1)),
             (&RestoreRequest::Keep, &swapped, &state_with(1, RestoreStage::Cleaning, 0)),
         ] {
-            assert!(!is_visible(&mail(), ask, before, before), "{ask:?}");
-            assert!(is_visible(&mail(), ask, before, after), "{ask:?}");
+            assert!(!is_visible(&mail(), request, before, before), "{request:?}");
+            assert!(is_visible(&mail(), request, before, after), "{request:?}");
         }
         let mut of_another_service = filling.clone();
         of_another_service.restores_begun += 1;
@@ -631,8 +631,8 @@ mod tests {
 
     #[test]
     fn keeping_and_cancelling_say_what_they_did() {
-        let text = |ask, stage, turn| {
-            end_text(&mail(), &ask, &state_with(1, stage, turn), &State::default()).unwrap()
+        let text = |request, stage, turn| {
+            end_text(&mail(), &request, &state_with(1, stage, turn), &State::default()).unwrap()
         };
         let kept = |turn| text(RestoreRequest::Keep, RestoreStage::Swapped, turn);
         assert!(

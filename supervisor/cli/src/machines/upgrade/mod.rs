@@ -115,7 +115,7 @@ fn survey<'a>(
     let mut responses = Vec::new();
     for line in home.radiators.iter().filter(|line| line.address.is_some()) {
         let member = UpgradedMember { paths, name: line.name.parse().map_err(refused)? };
-        let response = with_retries(|| member.ask(Inspect));
+        let response = with_retries(|| member.request(Inspect));
         responses.push((line, member, response));
     }
 
@@ -138,14 +138,14 @@ fn survey<'a>(
 }
 
 /// Retries a request that can be repeated. A busy member may miss one, which must not end the upgrade halfway.
-fn with_retries<T>(mut ask: impl FnMut() -> Result<T, CommandError>) -> Result<T, CommandError> {
+fn with_retries<T>(mut request: impl FnMut() -> Result<T, CommandError>) -> Result<T, CommandError> {
     for _ in 0..RETRIES {
-        match ask() {
+        match request() {
             Err(e) if e.text == NO_ANSWER => std::thread::sleep(CHECK_INTERVAL),
             response => return response,
         }
     }
-    ask()
+    request()
 }
 
 /// Returns the members without which the home switches. Leaving any out takes `--force`.
@@ -222,7 +222,9 @@ fn follow(paths: &Paths, members: &[&UpgradedMember<'_>], timeout: Duration) -> 
     let mut last_change = Instant::now();
     loop {
         for member in members {
-            let Some(progress) = member.ask(Inspect).ok().as_ref().and_then(plan::progress) else { continue };
+            let Some(progress) = member.request(Inspect).ok().as_ref().and_then(plan::progress) else {
+                continue;
+            };
             let name = member.name.as_str();
             let line = plan::describe(name, &progress);
             if known.insert(name, progress).is_none_or(|before| plan::describe(name, &before) != line) {
@@ -255,7 +257,7 @@ fn failed(paths: &Paths, reason: String) -> CommandError {
 }
 
 impl UpgradedMember<'_> {
-    fn ask<A: TypedRequest<Table = UpgradeStep>>(&self, step: A) -> Result<A::Response, CommandError> {
+    fn request<A: TypedRequest<Table = UpgradeStep>>(&self, step: A) -> Result<A::Response, CommandError> {
         client::call(self.paths, request::Upgrade { radiator: Some(self.name.clone()), step })
     }
 
@@ -273,7 +275,7 @@ impl UpgradedMember<'_> {
         eprintln!("  sending the package to {name}");
         let mut offset = 0;
         while offset < package.bytes {
-            let receive = || self.ask(Receive { file: package.path.clone(), offset });
+            let receive = || self.request(Receive { file: package.path.clone(), offset });
             let next = with_retries(receive).map_err(|e| stopped(e.to_string()))?;
             if next == offset {
                 return Err(stopped(format!("{} was changed meanwhile", package.path.display())));
@@ -283,7 +285,7 @@ impl UpgradedMember<'_> {
 
         let hash = package.hash.clone();
         let left_out = left_out.clone();
-        self.ask(Install { hash, stop_timeout_s: timeout.as_secs(), left_out })
+        self.request(Install { hash, stop_timeout_s: timeout.as_secs(), left_out })
             .map_err(|e| stopped(e.to_string()))?;
         let software = self.wait_for_apt().ok_or_else(|| stopped("apt does not end".into()))?;
         match plan::failure(&software) {
@@ -295,7 +297,7 @@ impl UpgradedMember<'_> {
     fn wait_for_apt(&self) -> Option<Software> {
         let began = Instant::now();
         while began.elapsed() < INSTALL_TIMEOUT {
-            match self.ask(Inspect) {
+            match self.request(Inspect) {
                 Ok(software) if !software.is_installing() => return Some(software),
                 _ => std::thread::sleep(stretched_less(CHECK_INTERVAL)),
             }

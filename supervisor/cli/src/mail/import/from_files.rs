@@ -33,10 +33,10 @@ pub(super) fn import(
 ) -> Result<(), CommandError> {
     let files = survey(from).map_err(|e| CommandError::new(e.to_string()))?;
     let _lock = lock(from)?;
-    let request_access = |again: bool| imports.ask(Access { account: imports.account.clone(), again });
+    let request_access = |again: bool| imports.request(Access { account: imports.account.clone(), again });
     // Asking for the address refuses a wrong account at once. The access is requested later, or it would run out while
     // a large export is counted.
-    imports.ask(Address { account: imports.account.clone() })?;
+    imports.request(Address { account: imports.account.clone() })?;
 
     eprintln!("Counting the messages in {}", from.display());
     let files = files

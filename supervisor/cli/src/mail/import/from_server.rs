@@ -29,7 +29,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl AccountImports<'_> {
     fn list(&self) -> Result<Vec<ImportView>, CommandError> {
-        self.ask(List { account: self.account.clone() })
+        self.request(List { account: self.account.clone() })
     }
 
     pub fn start(
@@ -42,7 +42,7 @@ impl AccountImports<'_> {
         again: bool,
     ) -> Result<u32, CommandError> {
         let account = self.account.clone();
-        let address: String = self.ask(Address { account: account.clone() })?;
+        let address: String = self.request(Address { account: account.clone() })?;
         let user = user.unwrap_or(address);
         if user.is_empty() || user.len() > 256 || user.contains(char::is_control) {
             return Err(CommandError::new("`--user` must be one line of 1 to 256 characters"));
@@ -55,7 +55,7 @@ impl AccountImports<'_> {
         }
 
         let password = read_secret(&format!("password of {} at {}: ", source.user, source.host))?;
-        let id = self.ask(Start { account, source, password, again })?;
+        let id = self.request(Start { account, source, password, again })?;
         eprintln!(
             "The import has begun, and goes on without this command: `thermidor mail import {} --status` shows it.",
             self.account
@@ -146,7 +146,7 @@ impl AccountImports<'_> {
     pub fn stop(&self) -> Result<(), CommandError> {
         let is_behind = |view: &ImportView| matches!(view.state, ImportPhase::Copying | ImportPhase::Paused);
         let was_behind = self.list()?.iter().any(is_behind);
-        self.ask(Stop { account: self.account.clone() })?;
+        self.request(Stop { account: self.account.clone() })?;
         eprintln!("The import into {} has ended, and its password is deleted.", self.account);
         if was_behind {
             eprintln!("It had not caught up, so mail may be missing.");

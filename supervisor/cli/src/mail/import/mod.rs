@@ -68,8 +68,11 @@ struct AccountImports<'a> {
 }
 
 impl AccountImports<'_> {
-    fn ask<A: TypedRequest<Table = ImportsRequest>>(&self, ask: A) -> Result<A::Response, CommandError> {
-        client::call(self.paths, request::Mail { service: self.service.clone(), ask })
+    fn request<A: TypedRequest<Table = ImportsRequest>>(
+        &self,
+        request: A,
+    ) -> Result<A::Response, CommandError> {
+        client::call(self.paths, request::Mail { service: self.service.clone(), request })
     }
 }
 

@@ -63,7 +63,7 @@ pub fn main(paths: &Paths, verb: JobCommand) -> Result<(), CommandError> {
 }
 
 fn list(server: &JobsServer, format: Format) -> Result<(), CommandError> {
-    let lines: Vec<JobLine> = server.ask(&JobsRequest::List)?.0;
+    let lines: Vec<JobLine> = server.request(&JobsRequest::List)?.0;
     match format {
         Format::Table if lines.is_empty() => eprintln!("There are no jobs. `thermidor job run` starts one."),
         Format::Table => print_line(&list_text(&lines)),
@@ -98,7 +98,7 @@ fn remove(server: &JobsServer, job: u64, yes: bool) -> Result<(), CommandError> 
             .with_hint("`--yes` deletes them"));
     }
 
-    server.ask::<()>(&JobsRequest::Remove { job })?;
+    server.request::<()>(&JobsRequest::Remove { job })?;
     eprintln!("Deleted job {job}.");
     Ok(())
 }

@@ -47,7 +47,7 @@ impl JobsServer {
     }
 
     /// Sends a request. Returns the reply, and the connection for what follows it.
-    pub fn ask<T: DeserializeOwned>(
+    pub fn request<T: DeserializeOwned>(
         &self,
         request: &JobsRequest,
     ) -> Result<(T, JobsConnection), CommandError> {
@@ -70,7 +70,7 @@ impl JobsServer {
     }
 
     pub fn line(&self, job: u64) -> Result<JobLine, CommandError> {
-        let all: Vec<JobLine> = self.ask(&JobsRequest::List)?.0;
+        let all: Vec<JobLine> = self.request(&JobsRequest::List)?.0;
         let none = || {
             CommandError::new(format!("there is no job {job}")).with_hint("`thermidor job ls` lists all jobs")
         };
@@ -83,7 +83,7 @@ impl JobsServer {
         request: &JobsRequest,
         mut take: impl FnMut(&str, &mut dyn Read) -> io::Result<()>,
     ) -> Result<(), CommandError> {
-        let ((), mut connection) = self.ask(request)?;
+        let ((), mut connection) = self.request(request)?;
         while let Some(TaskFile { task, bytes }) = reply(&mut connection)? {
             let mut file = WholeFile((&mut connection).take(bytes));
             take(&task, &mut file).map_err(|error| CommandError::new(format!("task {task}: {error}")))?;

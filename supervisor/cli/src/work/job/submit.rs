@@ -262,7 +262,7 @@ pub fn main(paths: &Paths, server: &JobsServer, args: NewJobArgs) -> Result<(), 
         anyway: args.anyway,
     };
 
-    let ((), mut connection) = server.ask(&JobsRequest::Submit { spec })?;
+    let ((), mut connection) = server.request(&JobsRequest::Submit { spec })?;
     send_files(connection.get_ref(), &sample, args.shared.as_deref(), &own)
         .map_err(|error| CommandError::new(format!("can't send the job: {error}; no job was made")))?;
 

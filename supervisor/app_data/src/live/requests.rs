@@ -12,9 +12,9 @@ pub struct UnexpectedResponse;
 
 impl LiveOrder {
     /// Sends the order until there is a response, or the connection gives up.
-    pub fn ask(self, connection: &mut dyn Destination, bytes: &[u8]) -> anyhow::Result<LiveResponse> {
+    pub fn send(self, connection: &mut dyn Destination, bytes: &[u8]) -> anyhow::Result<LiveResponse> {
         loop {
-            match connection.ask(CopyOrder::Live(self.clone()), bytes) {
+            match connection.request(CopyOrder::Live(self.clone()), bytes) {
                 Ok(CopyResponse::Live(answer)) => return Ok(answer),
                 Ok(_) => return Err(UnexpectedResponse.into()),
                 Err(e) => connection.wait(&e.downcast::<CopyInterrupted>()?)?,
@@ -27,7 +27,7 @@ pub fn entry_at(
     connection: &mut dyn Destination,
     path: &std::path::Path,
 ) -> anyhow::Result<Option<ListedEntry>> {
-    match LiveOrder::Entry(RawPath::of(path)).ask(connection, &[])? {
+    match LiveOrder::Entry(RawPath::of(path)).send(connection, &[])? {
         LiveResponse::Entry(entry) => Ok(entry),
         _ => Err(UnexpectedResponse.into()),
     }
@@ -39,7 +39,7 @@ pub fn list_folder(
     folder: &std::path::Path,
     from: u64,
 ) -> anyhow::Result<(Vec<ListedEntry>, Option<u64>)> {
-    match (LiveOrder::List { path: RawPath::of(folder), from }).ask(connection, &[])? {
+    match (LiveOrder::List { path: RawPath::of(folder), from }).send(connection, &[])? {
         LiveResponse::Listed { entries, next } => Ok((entries, next)),
         _ => Err(UnexpectedResponse.into()),
     }
@@ -47,7 +47,7 @@ pub fn list_folder(
 
 /// Returns the volume's free bytes and the time at which it was filled. See [`LiveResponse::Facts`].
 pub fn volume_facts(connection: &mut dyn Destination) -> anyhow::Result<(u64, Option<FileTime>)> {
-    match LiveOrder::Facts.ask(connection, &[])? {
+    match LiveOrder::Facts.send(connection, &[])? {
         LiveResponse::Facts { free_bytes, filled } => Ok((free_bytes, filled)),
         _ => Err(UnexpectedResponse.into()),
     }
@@ -58,7 +58,7 @@ pub fn read_chunks(
     wanted: Vec<WantedChunk>,
 ) -> anyhow::Result<Vec<Option<SharedBytes>>> {
     let count = wanted.len();
-    match LiveOrder::Read(wanted).ask(connection, &[])? {
+    match LiveOrder::Read(wanted).send(connection, &[])? {
         LiveResponse::Chunks(chunks) if chunks.len() == count => Ok(chunks),
         _ => Err(UnexpectedResponse.into()),
     }
