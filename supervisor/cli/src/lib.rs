@@ -253,7 +253,7 @@ enum CliCommand {
     Heat(heat::heat_control::HeatArgs),
     /// Test the sensors.
     #[command(subcommand)]
-    Sensor(heat::sensor_test::SensorCommand),
+    Sensor(heat::sensor::SensorCommand),
     /// Show or set the mode: home, away, holiday or summer.
     Mode(heat::mode::ModeArgs),
     /// Stop a service until you start it again.
@@ -435,7 +435,7 @@ pub fn main(
         CliCommand::Target(args) => heat::radiator_control::target(paths, args),
         CliCommand::Boost(args) => heat::heat_control::boost(paths, args),
         CliCommand::Heat(args) => heat::heat_control::heat(paths, args),
-        CliCommand::Sensor(verb) => heat::sensor_test::main(paths, verb),
+        CliCommand::Sensor(verb) => heat::sensor::main(paths, verb),
         CliCommand::Mode(args) => heat::mode::main(paths, &args),
         CliCommand::Process(ProcessCommand::Run(args)) if args.one_off.is_given() => {
             apps::exec::one_off(paths, &args.one_off)

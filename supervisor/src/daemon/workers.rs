@@ -14,7 +14,7 @@ use thermidor_radiator::apps::{app_holds, host_folders};
 use thermidor_radiator::health::{disk_space, firewall_watch, silent_services, site_errors};
 use thermidor_radiator::images::{build_contexts, image_age, image_versions};
 use thermidor_radiator::ingress::{routes, web_config};
-use thermidor_radiator::notify::{crash_events, left_out, lent_channels, notifier, restart_events};
+use thermidor_radiator::notify::{crash_events, lent_channels, network_loss, notifier, returned_machines};
 use thermidor_radiator::volumes::{self, deletion, repair, scrub, stalls, write_back};
 use thermidor_radiator::{
     containers, guard_client, late_sealing, networks, reconciler, reporter, service_logs, user_commands,
@@ -102,7 +102,11 @@ fn spawn_for_health(context: &Context) {
     workers.spawn(firewall_watch::FirewallMonitor::new(containers.clone()));
     workers.spawn(disk_space::EngineDiskMonitor::new(containers.clone()));
     workers.spawn(disk_space::DiskSpaceMonitor::new(node.clone(), paths.clone(), shared.clone()));
-    workers.spawn(left_out::ReturnedMachineMonitor::new(node.clone(), paths.clone(), shared.clone()));
+    workers.spawn(returned_machines::ReturnedMachineMonitor::new(
+        node.clone(),
+        paths.clone(),
+        shared.clone(),
+    ));
 
     workers.spawn(ProbeScheduler::new(Probes {
         node: node.clone(),
@@ -114,7 +118,7 @@ fn spawn_for_health(context: &Context) {
     workers.spawn(silent_services::SilenceMonitor::new(node.clone(), shared.clone()));
     workers.spawn(site_errors::SiteMonitor::new(node.clone(), shared.clone()));
     workers.spawn(crash_events::CrashRecorder::new(containers.clone()));
-    workers.spawn(restart_events::NetworkLossRecorder::new(node.clone(), shared.clone()));
+    workers.spawn(network_loss::NetworkLossRecorder::new(node.clone(), shared.clone()));
 }
 
 /// Starts the workers that use friends' homes and other places.

@@ -7,6 +7,6 @@ pub mod history;
 pub mod mode;
 pub mod month;
 pub mod radiator_control;
-pub mod sensor_test;
+pub mod sensor;
 pub mod simulate;
 pub(crate) mod time_zone;

@@ -2,10 +2,10 @@
 
 pub mod crash_events;
 pub(crate) mod http_notifications;
-pub mod left_out;
 pub mod lent_channels;
 pub mod mail_notifications;
+pub mod network_loss;
 pub mod notifier;
-pub mod restart_events;
+pub mod returned_machines;
 mod topic_failure;
 pub(crate) mod typed_url;
