@@ -35,7 +35,7 @@ impl Cgroup {
         let version_2 = hierarchies()?.into_iter().find(|hierarchy| hierarchy.is_version_2);
         let root = version_2.map(|hierarchy| hierarchy.root).ok_or_else(|| LabError::Refused {
             name: lab.to_owned(),
-            why: "no cgroup2 hierarchy is mounted: run `mount -t cgroup2 none /sys/fs/cgroup`".into(),
+            reason: "no cgroup2 hierarchy is mounted: run `mount -t cgroup2 none /sys/fs/cgroup`".into(),
         })?;
         let below_root = format!("/{LABS}/{lab}");
         Ok(Self { path: root.join(&below_root[1..]), below_root })

@@ -46,8 +46,8 @@ pub enum LabError {
     #[error("the lab has no {what} named `{name}`")]
     Unknown { what: &'static str, name: String },
     /// The name is in use or invalid.
-    #[error("can't create `{name}`: {why}")]
-    Refused { name: String, why: String },
+    #[error("can't create `{name}`: {reason}")]
+    Refused { name: String, reason: String },
 }
 
 /// Adds the path to an I/O error.

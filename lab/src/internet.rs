@@ -67,7 +67,8 @@ impl Internet {
 
     /// Connects a lab that was made with [`Options::routed`].
     pub fn attach(&self, lab: &Lab, kind: LineKind) -> Result<Line, LabError> {
-        let refused = |why: &str| LabError::Refused { name: format!("{}'s line", lab.name), why: why.into() };
+        let refused =
+            |reason: &str| LabError::Refused { name: format!("{}'s line", lab.name), reason: reason.into() };
         if !lab.options.routed {
             return Err(refused("the lab has no router: set `Options::routed`"));
         }
@@ -231,7 +232,7 @@ impl Line {
     fn ensure_nat(&self, what: &str) -> Result<(), LabError> {
         match self.kind {
             LineKind::Public => {
-                Err(LabError::Refused { name: what.into(), why: "the line has no NAT".into() })
+                Err(LabError::Refused { name: what.into(), reason: "the line has no NAT".into() })
             }
             LineKind::Router | LineKind::Carrier => Ok(()),
         }

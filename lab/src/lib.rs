@@ -268,7 +268,7 @@ impl Lab {
         engine: bool,
         newer_engine: Option<PathBuf>,
     ) -> Result<&Radiator, LabError> {
-        let refused = |why: &str| LabError::Refused { name: name.to_owned(), why: why.to_owned() };
+        let refused = |reason: &str| LabError::Refused { name: name.to_owned(), reason: reason.to_owned() };
         if thermidor_model::RadiatorName::new(name).is_err() || ["switch", "client"].contains(&name) {
             return Err(refused("the name is invalid or reserved"));
         }

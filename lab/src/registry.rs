@@ -66,7 +66,7 @@ impl Registration {
     /// Registers a lab, creates its folder `dir` and starts its reaper. `reaper` is a command that calls [`reap`] with
     /// the lab's name, which is added as the last argument.
     pub fn new(name: &str, dir: &Path, reaper: &[String]) -> Result<Self, LabError> {
-        let refused = |why: &str| LabError::Refused { name: name.to_owned(), why: why.to_owned() };
+        let refused = |reason: &str| LabError::Refused { name: name.to_owned(), reason: reason.to_owned() };
         if !is_valid_name(name) {
             return Err(refused("its name may contain only a-z, 0-9 and `-`"));
         }

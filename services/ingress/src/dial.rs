@@ -23,8 +23,8 @@ pub enum ConnectError {
     Nowhere(&'static str),
     #[error("can't reach {address}: {source}")]
     Unreached { address: SocketAddr, source: io::Error },
-    #[error("the tunnel to member {node} failed: {why}")]
-    Tunnel { node: NodeId, why: String },
+    #[error("the tunnel to member {node} failed: {reason}")]
+    Tunnel { node: NodeId, reason: String },
     #[error("member {node} does not serve it at the moment")]
     Peer { node: NodeId },
     #[error("a lease is paused")]
@@ -45,7 +45,7 @@ pub enum ConnectError {
 
 impl ConnectError {
     pub(super) fn tunnel(node: NodeId, error: &dyn std::fmt::Display) -> Self {
-        ConnectError::Tunnel { node, why: error.to_string() }
+        ConnectError::Tunnel { node, reason: error.to_string() }
     }
 }
 

@@ -300,8 +300,8 @@ pub enum RoutesError {
     Read { path: PathBuf, source: io::Error },
     #[error("{path} is not a routing table")]
     Parse { path: PathBuf, source: serde_json::Error },
-    #[error("{path} is not a usable routing table: {why}")]
-    Foreign { path: PathBuf, why: String },
+    #[error("{path} is not a usable routing table: {reason}")]
+    Foreign { path: PathBuf, reason: String },
 }
 
 /// The metadata by which a change of the file is noticed.
@@ -340,7 +340,7 @@ impl RoutesFile {
     fn read(&self, len: u64) -> Result<Routes, RoutesError> {
         let path = self.path.clone();
         if len > ROUTES_MAX_BYTES {
-            return Err(RoutesError::Foreign { path, why: format!("it has {len} bytes") });
+            return Err(RoutesError::Foreign { path, reason: format!("it has {len} bytes") });
         }
 
         let text = match std::fs::read(&path) {
@@ -351,7 +351,7 @@ impl RoutesFile {
         match serde_json::from_slice::<Routes>(&text) {
             Ok(routes) if routes.version == ROUTES_VERSION => Ok(routes),
             Ok(routes) => {
-                Err(RoutesError::Foreign { path, why: format!("its version is {}", routes.version) })
+                Err(RoutesError::Foreign { path, reason: format!("its version is {}", routes.version) })
             }
             Err(source) => Err(RoutesError::Parse { path, source }),
         }
@@ -399,13 +399,13 @@ mod tests {
         assert_eq!(routes(Some(1), true).destination(1, 25, 0, holds), here);
         assert_eq!(routes(Some(2), true).destination(1, 25, 0, never), there);
 
-        for (routes, port, why) in [
+        for (routes, port, reason) in [
             (routes(Some(1), true), 26, "no service publishes this port"),
             (routes(None, true), 25, "no radiator is active"),
             (routes(Some(9), true), 25, "the active radiator is no longer a member"),
             (routes(Some(1), true), 25, "this radiator does not hold the lease"),
         ] {
-            assert_eq!(routes.destination(1, port, 0, never), Destination::Nowhere(why));
+            assert_eq!(routes.destination(1, port, 0, never), Destination::Nowhere(reason));
         }
 
         assert_eq!(

@@ -37,7 +37,7 @@ pub(super) fn body(
     config: &EngineConfig,
 ) -> Result<ContainerCreateBody, EngineError> {
     let mounts_label = serde_json::to_string(&plan.mounts)
-        .map_err(|e| EngineError::Garbled { what: "describe the mounts".into(), why: e.to_string() })?;
+        .map_err(|e| EngineError::Garbled { what: "describe the mounts".into(), reason: e.to_string() })?;
     labels.insert(LABEL_MOUNTS.to_owned(), mounts_label);
     labels.insert(LABEL_INIT.to_owned(), plan.init.to_string());
     labels.insert(LABEL_WATCHTOWER.to_owned(), false.to_string());

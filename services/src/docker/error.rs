@@ -10,15 +10,15 @@ use thermidor_model::host_needs::lack_message;
 #[derive(Debug, thiserror::Error)]
 pub enum EngineError {
     /// Nothing listens on the socket, or the connection broke.
-    #[error("can't reach Docker to {what}: {why}")]
-    Gone { what: String, why: String },
+    #[error("can't reach Docker to {what}: {reason}")]
+    Gone { what: String, reason: String },
     /// The engine did not respond within the timeout of the call. Whether it did what was requested is unknown.
     #[error("Docker did not answer within {} s when asked to {what}", .limit.as_secs_f32())]
     Slow { what: String, limit: Duration },
-    #[error("Docker refused to {what}: {why} (status {status})")]
-    Refused { what: String, status: u16, why: String },
-    #[error("Docker sent an invalid answer when asked to {what}: {why}")]
-    Garbled { what: String, why: String },
+    #[error("Docker refused to {what}: {reason} (status {status})")]
+    Refused { what: String, status: u16, reason: String },
+    #[error("Docker sent an invalid answer when asked to {what}: {reason}")]
+    Garbled { what: String, reason: String },
     #[error("{service} has no container on this radiator")]
     NotPrepared { service: String },
     #[error("can't start {service}: it has been started again meanwhile")]
@@ -37,30 +37,30 @@ pub enum EngineError {
          `ip route` lists them; narrow one"
     )]
     NoSubnet { service: String },
-    #[error("can't pull or build the image {image}: {why}")]
-    Image { image: String, why: String },
+    #[error("can't pull or build the image {image}: {reason}")]
+    Image { image: String, reason: String },
     /// The error is followed by the last lines of the build or the command that has caused it.
     #[error("{error}; last output: {output}")]
     WithOutput { error: Box<Self>, output: String },
     /// A registry has responded with an error of a known kind.
-    #[error("can't pull or build the image {image}: {why}")]
-    Registry { image: String, why: String, kind: FailureKind },
+    #[error("can't pull or build the image {image}: {reason}")]
+    Registry { image: String, reason: String, kind: FailureKind },
     /// The version of an image that the home runs is not on this radiator, and can't be downloaded.
     #[error(
-        "can't get the version of {image} that the home runs: {why}. If its registry no longer has that version, \
+        "can't get the version of {image} that the home runs: {reason}. If its registry no longer has that version, \
          `thermidor update` changes the home to the newest one; for a service, `thermidor apply --pull` does too"
     )]
-    Version { image: String, why: String },
-    #[error("can't pause a container that writes to a folder above this one's mounts: {why}")]
-    NotPaused { why: std::io::Error },
+    Version { image: String, reason: String },
+    #[error("can't pause a container that writes to a folder above this one's mounts: {reason}")]
+    NotPaused { reason: std::io::Error },
     /// The app can't run on this radiator as it is.
     #[error("{0}")]
     Unfit(String),
     /// This radiator does not have these devices or paths of the app.
     #[error("{}", lack_message(.0))]
     Lacks(Vec<String>),
-    #[error("`{hook}` of {part} failed: {why}")]
-    Hook { hook: &'static str, part: String, why: String },
+    #[error("`{hook}` of {part} failed: {reason}")]
+    Hook { hook: &'static str, part: String, reason: String },
     /// An error of the radiator's own files.
     #[error("{what}")]
     Files {
@@ -109,8 +109,8 @@ impl EngineError {
     /// The same error, if it ended the download of the version that the home runs.
     pub(super) fn of_version(self, image: &str) -> Self {
         match self {
-            Self::Refused { why, .. } | Self::Image { why, .. } | Self::Registry { why, .. } => {
-                Self::Version { image: image.to_owned(), why }
+            Self::Refused { reason, .. } | Self::Image { reason, .. } | Self::Registry { reason, .. } => {
+                Self::Version { image: image.to_owned(), reason }
             }
             Self::WithOutput { error, output } => error.of_version(image).with_output(output),
             other => other,
@@ -125,28 +125,28 @@ impl EngineError {
     pub(super) fn is_podmans_not_running(&self) -> bool {
         // Podman sends the second message if the container ends during the request.
         let messages = ["can only kill running containers", "container state improper: stopped"];
-        matches!(self, Self::Refused { status: 500, why, .. } if messages.iter().any(|message| why.contains(message)))
+        matches!(self, Self::Refused { status: 500, reason, .. } if messages.iter().any(|message| reason.contains(message)))
     }
 
     /// Podman 4.3 can't describe a container whose process ends while it reads that process's control group.
     pub(super) fn is_podmans_ended_process(&self) -> bool {
-        matches!(self, Self::Refused { status: 500, why, .. } if why.contains("/cgroup: no such process"))
+        matches!(self, Self::Refused { status: 500, reason, .. } if reason.contains("/cgroup: no such process"))
     }
 
     /// Whether a container's name is taken. Docker reports that with status 409, and Podman with 500.
     pub(super) fn is_name_in_use(&self) -> bool {
-        matches!(self, Self::Refused { why, .. } if why.contains("is already in use"))
+        matches!(self, Self::Refused { reason, .. } if reason.contains("is already in use"))
     }
 
     /// Whether a start has failed because of what is left of the container with this id. Such a container never starts
     /// again. After a restart of Docker, containerd or runc may keep a task or a folder of a container that has ended.
     /// They also keep its first process if the lease is paused in the middle of a start.
     pub(super) fn is_leftover_of(&self, id: &str) -> bool {
-        let Self::Refused { why, .. } = self else { return false };
+        let Self::Refused { reason, .. } = self else { return false };
         let with_id =
             [format!("{id}: already exists"), format!("{id}: file exists"), format!("id exists: {id}")];
         let without_id = ["cannot start a container in the paused state", "id already in use"];
-        with_id.iter().map(String::as_str).chain(without_id).any(|message| why.contains(message))
+        with_id.iter().map(String::as_str).chain(without_id).any(|message| reason.contains(message))
     }
 
     pub(super) fn from_bollard(what: &str, error: bollard::errors::Error) -> Self {
@@ -154,15 +154,15 @@ impl EngineError {
         let what = what.to_owned();
         match error {
             B::DockerResponseServerError { status_code, message } => {
-                Self::Refused { what, status: status_code, why: message }
+                Self::Refused { what, status: status_code, reason: message }
             }
-            B::SocketNotFoundError(path) => Self::Gone { what, why: format!("no socket at {path}") },
-            B::RequestTimeoutError => Self::Gone { what, why: "the connection timed out".into() },
+            B::SocketNotFoundError(path) => Self::Gone { what, reason: format!("no socket at {path}") },
+            B::RequestTimeoutError => Self::Gone { what, reason: "the connection timed out".into() },
             e @ (B::IOError { .. } | B::HyperResponseError { .. } | B::HyperLegacyError { .. }) => {
-                Self::Gone { what, why: chain_without_repeats(&e) }
+                Self::Gone { what, reason: chain_without_repeats(&e) }
             }
-            B::DockerStreamError { error } => Self::Refused { what, status: 200, why: error },
-            e => Self::Garbled { what, why: chain_without_repeats(&e) },
+            B::DockerStreamError { error } => Self::Refused { what, status: 200, reason: error },
+            e => Self::Garbled { what, reason: chain_without_repeats(&e) },
         }
     }
 }

@@ -125,7 +125,10 @@ impl Engine {
         }
         let name = image.reference();
         if image.version() == Some(PREVIOUS_IMAGE) {
-            return Err(EngineError::Image { image: name, why: "it was removed from this radiator".into() });
+            return Err(EngineError::Image {
+                image: name,
+                reason: "it was removed from this radiator".into(),
+            });
         }
 
         // Another caller may get the image while this one waits.
@@ -157,7 +160,7 @@ impl Engine {
         }
         Err(EngineError::Image {
             image: name,
-            why: "Docker reported success, but the image is missing".into(),
+            reason: "Docker reported success, but the image is missing".into(),
         })
     }
 
@@ -264,7 +267,8 @@ impl Engine {
                 lines.push_back(line);
             }
             if let Some(message) = step.error {
-                let error = EngineError::Image { image: image.to_owned(), why: self.masked(message.trim()) };
+                let error =
+                    EngineError::Image { image: image.to_owned(), reason: self.masked(message.trim()) };
                 return Err(error.with_output(Vec::from(lines).join(" | ")));
             }
         }

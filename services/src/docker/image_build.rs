@@ -32,7 +32,7 @@ pub(super) struct BuildOrder<'a> {
 impl Engine {
     pub(super) async fn build_image(&self, order: &BuildOrder<'_>) -> Result<(), EngineError> {
         tracing::info!(image = %order.name, "building the image");
-        let failed = |why: String| EngineError::Image { image: order.name.to_owned(), why };
+        let failed = |reason: String| EngineError::Image { image: order.name.to_owned(), reason };
         let text = dockerfile::read(order.context, order.dockerfile);
         let text = text.map_err(|e| failed(format!("can't read its build context: {e}")))?;
 
@@ -189,7 +189,8 @@ fn build_error(image: &str, stderr: &str) -> EngineError {
     let lines: Vec<&str> = stderr.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
     let last_lines = &lines[lines.len().saturating_sub(2 * LAST_LINES)..];
     let (error, before) = last_lines.split_last().unwrap_or((&"`docker build` has failed", &[]));
-    EngineError::Image { image: image.to_owned(), why: (*error).to_owned() }.with_output(before.join(" | "))
+    EngineError::Image { image: image.to_owned(), reason: (*error).to_owned() }
+        .with_output(before.join(" | "))
 }
 
 #[cfg(test)]

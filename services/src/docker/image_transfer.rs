@@ -41,7 +41,7 @@ impl Engine {
         let read_timeout = self.config.limits.image_silence;
         while let Some(chunk) = self.call(&what, read_timeout, archive.try_next()).await? {
             if to.send_timeout(chunk, send_timeout).await.is_err() {
-                return Err(EngineError::Image { image: id.to_owned(), why: "nobody takes it".into() });
+                return Err(EngineError::Image { image: id.to_owned(), reason: "nobody takes it".into() });
             }
         }
         Ok(())
@@ -65,8 +65,8 @@ impl Engine {
         let layers = found.map(|(_, found)| found.layers()).filter(|layers| !layers.is_empty());
         // Engines that keep images in containerd have other ids for them than the others.
         if layers.is_none_or(|layers| id != offered.id && layers != offered.layers) {
-            let why = format!("{id} was handed on instead of {}", offered.id);
-            return Err(EngineError::Image { image: wanted.name.clone(), why });
+            let reason = format!("{id} was handed on instead of {}", offered.id);
+            return Err(EngineError::Image { image: wanted.name.clone(), reason });
         }
 
         let versions = offered.digests.iter().map(|digest| with_digest(&wanted.name, digest));

@@ -138,7 +138,7 @@ impl Engine {
                 let digest = self.registry_digest(&name, image).await?;
                 digest.ok_or_else(|| EngineError::Image {
                     image: name,
-                    why: "its registry did not confirm the version that was pulled".into(),
+                    reason: "its registry did not confirm the version that was pulled".into(),
                 })
             }
             ImageSource::Build { .. } => {

@@ -365,19 +365,19 @@ async fn exchange<T: DeserializeOwned>(
     let request = head.version(Version::HTTP_10).header(HOST, "engine").body(body);
     let request = request.map_err(|e| EngineError::Unfit(format!("can't ask Docker to {what}: {e}")))?;
 
-    let gone = |why: String| EngineError::Gone { what: what.to_owned(), why };
+    let gone = |reason: String| EngineError::Gone { what: what.to_owned(), reason };
     let stream = UnixStream::connect(socket).await.map_err(|e| gone(e.to_string()))?;
     match http_client::send(stream, request, RESPONSE_MAX).await {
         Ok(response) => parse_response(what, response.status().as_u16(), response.body()),
         Err(e @ (HttpError::Closed | HttpError::Broken(_))) => Err(gone(e.to_string())),
         Err(e @ (HttpError::NotHttp(_) | HttpError::TooLong(_))) => {
-            Err(EngineError::Garbled { what: what.to_owned(), why: e.to_string() })
+            Err(EngineError::Garbled { what: what.to_owned(), reason: e.to_string() })
         }
     }
 }
 
 fn parse_response<T: DeserializeOwned>(what: &str, status: u16, body: &[u8]) -> Result<T, EngineError> {
-    let garbled = |why: String| EngineError::Garbled { what: what.to_owned(), why };
+    let garbled = |reason: String| EngineError::Garbled { what: what.to_owned(), reason };
     match status {
         // Podman responds to a request to mount a container with the path alone.
         200 if body.starts_with(b"/") => {
@@ -386,9 +386,9 @@ fn parse_response<T: DeserializeOwned>(what: &str, status: u16, body: &[u8]) -> 
         }
         200 | 201 => serde_json::from_slice(body).map_err(|e| garbled(e.to_string())),
         status => {
-            let why = serde_json::from_slice(body).map(|error: ErrorBody| error.message);
-            let why = why.unwrap_or_else(|_| String::from_utf8_lossy(body).trim().to_owned());
-            Err(EngineError::Refused { what: what.to_owned(), status, why })
+            let reason = serde_json::from_slice(body).map(|error: ErrorBody| error.message);
+            let reason = reason.unwrap_or_else(|_| String::from_utf8_lossy(body).trim().to_owned());
+            Err(EngineError::Refused { what: what.to_owned(), status, reason })
         }
     }
 }

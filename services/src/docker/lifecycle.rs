@@ -315,7 +315,8 @@ async fn kill_leftover(id: &str) -> Result<(), EngineError> {
 /// The planned mounts, from the container's label.
 pub(super) fn planned_mounts(inspected: &Inspected) -> Result<Vec<BindMount>, EngineError> {
     let label = inspected.label(LABEL_MOUNTS);
-    let garbled = |why: String| EngineError::Garbled { what: "read the mounts of a container".into(), why };
+    let garbled =
+        |reason: String| EngineError::Garbled { what: "read the mounts of a container".into(), reason };
     let text = label.ok_or_else(|| garbled(format!("label {LABEL_MOUNTS} is missing")))?;
     serde_json::from_str(text).map_err(|e| garbled(e.to_string()))
 }

@@ -328,11 +328,11 @@ impl Engine {
     }
 
     fn masked_error(&self, mut error: EngineError) -> EngineError {
-        if let EngineError::Refused { why, .. }
-        | EngineError::Garbled { why, .. }
-        | EngineError::Image { why, .. } = &mut error
+        if let EngineError::Refused { reason, .. }
+        | EngineError::Garbled { reason, .. }
+        | EngineError::Image { reason, .. } = &mut error
         {
-            *why = self.masked(why);
+            *reason = self.masked(reason);
         }
         error
     }

@@ -192,7 +192,7 @@ impl Engine {
             return Ok(network);
         }
         created?;
-        Err(EngineError::Garbled { what, why: "it is not listed".into() })
+        Err(EngineError::Garbled { what, reason: "it is not listed".into() })
     }
 
     pub async fn is_podman(&self) -> Result<bool, EngineError> {

@@ -271,8 +271,12 @@ impl Registries {
         let all = self.known.lock();
         match all.get(registry) {
             Some(known) if known.cooldown.is_some_and(|cooldown| now < cooldown.until) => {
-                let why = limit_text(registry, known);
-                Err(EngineError::Registry { image: image.to_owned(), why, kind: FailureKind::RegistryLimit })
+                let reason = limit_text(registry, known);
+                Err(EngineError::Registry {
+                    image: image.to_owned(),
+                    reason,
+                    kind: FailureKind::RegistryLimit,
+                })
             }
             _ => Ok(()),
         }
@@ -281,7 +285,7 @@ impl Registries {
     /// Adds advice to the error of a registry. A registry that limits downloads is then left alone for a while.
     pub(super) fn explain(&self, image: &str, error: EngineError, now: Instant) -> EngineError {
         // What a build has printed is no response of the registry.
-        let (EngineError::Refused { why: message, .. } | EngineError::Image { why: message, .. }) =
+        let (EngineError::Refused { reason: message, .. } | EngineError::Image { reason: message, .. }) =
             error.without_output()
         else {
             return error;
@@ -293,7 +297,7 @@ impl Registries {
         let mut all = self.known.lock();
         let known = all.entry(registry.to_owned()).or_default();
 
-        let (kind, why) = if error.is_status(429) || contains_any(&LIMITED_PHRASES) {
+        let (kind, reason) = if error.is_status(429) || contains_any(&LIMITED_PHRASES) {
             known.cooldown = Some(Cooldown::after(known.cooldown, now));
             (FailureKind::RegistryLimit, limit_text(registry, known))
         } else if contains_any(&DENIED_PHRASES) {
@@ -310,7 +314,7 @@ impl Registries {
         } else {
             return error;
         };
-        EngineError::Registry { image: image.to_owned(), why, kind }
+        EngineError::Registry { image: image.to_owned(), reason, kind }
     }
 }
 

@@ -151,7 +151,7 @@ fn compose_of(files: &EntryFiles, config: &EntryConfig) -> Result<Value, StoreEr
 }
 
 pub(crate) fn text<'a>(files: &'a EntryFiles, file: &str) -> Result<&'a str, StoreError> {
-    let malformed = |why: &str| StoreError::Malformed { file: file.to_owned(), why: why.to_owned() };
+    let malformed = |reason: &str| StoreError::Malformed { file: file.to_owned(), reason: reason.to_owned() };
     match files.get(file) {
         None => Err(malformed("it is missing")),
         Some(bytes) if bytes.len() > TEXT_MAX_BYTES => Err(malformed("it is larger than 1 MiB")),
@@ -161,5 +161,5 @@ pub(crate) fn text<'a>(files: &'a EntryFiles, file: &str) -> Result<&'a str, Sto
 
 fn json<T: DeserializeOwned>(files: &EntryFiles, file: &str) -> Result<T, StoreError> {
     serde_json::from_str(text(files, file)?)
-        .map_err(|e| StoreError::Malformed { file: file.to_owned(), why: e.to_string() })
+        .map_err(|e| StoreError::Malformed { file: file.to_owned(), reason: e.to_string() })
 }

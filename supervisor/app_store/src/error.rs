@@ -8,10 +8,10 @@ use thermidor_yaml::{SpecErrors, VariableError};
 
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    #[error("can't read the store {store}: {why}")]
-    Unreadable { store: String, why: io::Error },
-    #[error("the entry's {file} can't be read: {why}")]
-    Malformed { file: String, why: String },
+    #[error("can't read the store {store}: {reason}")]
+    Unreadable { store: String, reason: io::Error },
+    #[error("the entry's {file} can't be read: {reason}")]
+    Malformed { file: String, reason: String },
     #[error("the entry is refused, because {0}")]
     Refused(String),
     #[error(
@@ -28,8 +28,8 @@ pub enum StoreError {
     Answer { variable: String, label: String, rule: String },
     #[error("the entry has no question {given}; it has {}", if known.is_empty() { "none".to_owned() } else { known.join(", ") })]
     UnknownQuestion { given: String, known: Vec<String> },
-    #[error("can't create {}: {why}", path.display())]
-    Unwritable { path: PathBuf, why: io::Error },
+    #[error("can't create {}: {reason}", path.display())]
+    Unwritable { path: PathBuf, reason: io::Error },
 }
 
 impl From<StoreError> for CommandError {

@@ -20,7 +20,7 @@ pub struct NewFolder {
 impl NewFolder {
     /// Writes the project into a new folder. Fails if anything is at `path`.
     pub fn create(path: &Path, project: &NewProject) -> Result<Self, StoreError> {
-        let failed = |why| StoreError::Unwritable { path: path.to_owned(), why };
+        let failed = |reason| StoreError::Unwritable { path: path.to_owned(), reason };
         DirBuilder::new().mode(0o700).create(path).map_err(failed)?;
         let folder = Self { path: path.to_owned(), is_kept: false };
         folder.fill(project).map_err(failed)?;

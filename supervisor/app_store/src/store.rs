@@ -40,7 +40,7 @@ impl Store {
         };
         match path {
             Ok(path) => Ok(Self { name, path }),
-            Err(why) => Err(StoreError::Unreadable { store: name, why }),
+            Err(reason) => Err(StoreError::Unreadable { store: name, reason }),
         }
     }
 
@@ -116,12 +116,12 @@ impl Store {
             visit_archive(&self.path, &mut counting)
         };
 
-        let why = match visited {
+        let reason = match visited {
             Ok(()) if count > 0 => return Ok(()),
             Ok(()) => io::Error::other("it has no entries in a folder `apps`"),
-            Err(why) => why,
+            Err(reason) => reason,
         };
-        Err(StoreError::Unreadable { store: self.name.clone(), why })
+        Err(StoreError::Unreadable { store: self.name.clone(), reason })
     }
 }
 

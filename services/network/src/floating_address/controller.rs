@@ -126,7 +126,7 @@ async fn apply(
     let last = last_round.take().filter(|last| last.wanted == *wanted);
     let open = || {
         Netlink::open()
-            .map_err(|e| AddressError::Kernel { what: "open a netlink socket", why: e.to_string() })
+            .map_err(|e| AddressError::Kernel { what: "open a netlink socket", reason: e.to_string() })
     };
 
     let configured = wanted.address.as_ref().map(|floating| floating.ip);
@@ -167,7 +167,7 @@ fn announce(interface: &Interface, ip: IpAddr) -> Result<(), AddressError> {
     let mac = interface.mac.ok_or_else(|| AddressError::NoLan(interface.name.clone()))?;
     let (frame, ethertype) = gratuitous_arp::frame(ip, mac);
     let failed =
-        |e: io::Error| AddressError::Kernel { what: "announce the floating address", why: e.to_string() };
+        |e: io::Error| AddressError::Kernel { what: "announce the floating address", reason: e.to_string() };
     raw_socket::send(interface.index, ethertype, &frame).map_err(failed)?;
 
     let index = interface.index;

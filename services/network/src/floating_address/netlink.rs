@@ -35,8 +35,8 @@ pub enum AddressError {
     NoLan(String),
     #[error("{0} is this radiator's own address")]
     Own(IpAddr),
-    #[error("can't {what}: {why}")]
-    Kernel { what: &'static str, why: String },
+    #[error("can't {what}: {reason}")]
+    Kernel { what: &'static str, reason: String },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,7 +60,7 @@ pub struct Assigned {
 }
 
 fn kernel_error(what: &'static str) -> impl Fn(rtnetlink::Error) -> AddressError {
-    move |e| AddressError::Kernel { what, why: e.to_string() }
+    move |e| AddressError::Kernel { what, reason: e.to_string() }
 }
 
 /// Reads a whole list from the kernel, and starts again if it has changed meanwhile, as it does when containers start.
@@ -205,7 +205,7 @@ impl Netlink {
         let own = addresses.iter().find(|(_, assigned)| assigned.iter().any(|it| it.ip == ip));
 
         let mut default_routes = IpRoute::all()
-            .map_err(|e| AddressError::Kernel { what: "read the routes", why: e.to_string() })?;
+            .map_err(|e| AddressError::Kernel { what: "read the routes", reason: e.to_string() })?;
         default_routes.retain(|route| route.prefix() == 0);
         let has_default_route = |attribute: &LinkAttribute| match attribute {
             LinkAttribute::IfName(name) => default_routes.iter().any(|it| it.interface == *name),

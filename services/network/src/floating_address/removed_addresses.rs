@@ -80,7 +80,7 @@ impl RemovedAddresses {
 /// Lists the addresses whenever the kernel reports a change, until the kernel closes the socket.
 async fn listen(sender: &watch::Sender<Addresses>) -> Result<(), AddressError> {
     let what = "watch the floating address";
-    let failed = |e: std::io::Error| AddressError::Kernel { what, why: e.to_string() };
+    let failed = |e: std::io::Error| AddressError::Kernel { what, reason: e.to_string() };
     let (connection, _open, mut messages) =
         rtnetlink::new_multicast_connection(&[MulticastGroup::Ipv4Ifaddr, MulticastGroup::Ipv6Ifaddr])
             .map_err(failed)?;
@@ -98,7 +98,7 @@ async fn listen(sender: &watch::Sender<Addresses>) -> Result<(), AddressError> {
         });
 
         tokio::select! {
-            ended = &mut connection => return ended.map_err(|e| AddressError::Kernel { what, why: e.to_string() }),
+            ended = &mut connection => return ended.map_err(|e| AddressError::Kernel { what, reason: e.to_string() }),
             message = messages.next() => if message.is_none() { return Ok(()) },
         }
         // The next listing covers all notifications that are queued by now.

@@ -111,7 +111,7 @@ impl Engine {
         };
 
         let StartExecResults::Attached { output, input } = started else {
-            return Err(EngineError::Garbled { what: what.into(), why: "it is not attached".into() });
+            return Err(EngineError::Garbled { what: what.into(), reason: "it is not attached".into() });
         };
         Ok(Some(AttachedCommand::new(
             CommandId::Exec { id, container },

@@ -129,23 +129,23 @@ impl Engine {
     ) -> Result<(), EngineError> {
         let clock = self.clock_of(container);
         let mut deadline = std::pin::pin!(clock.sleep(timeout));
-        let failed = |why| EngineError::Hook { hook: key, part: part.to_owned(), why };
+        let failed = |reason| EngineError::Hook { hook: key, part: part.to_owned(), reason };
 
         for hook in hooks {
             let what = format!("run `{key}` of {part}");
             clock.wait_while_paused().await;
-            let why = match self.run_in(&container.id, hook, &what, deadline.as_mut(), READ_MAX).await {
+            let reason = match self.run_in(&container.id, hook, &what, deadline.as_mut(), READ_MAX).await {
                 Ok(end) => match self.for_display(end).outcome(timeout) {
                     Ok(()) => continue,
                     Err(ExecError::Failed { code, output }) => {
                         return Err(failed(format!("exit code {code}")).with_output(output));
                     }
-                    Err(why) => why.to_string(),
+                    Err(reason) => reason.to_string(),
                 },
-                Err(EngineError::Refused { why, .. }) => why,
+                Err(EngineError::Refused { reason, .. }) => reason,
                 Err(e) => return Err(e),
             };
-            return Err(failed(why));
+            return Err(failed(reason));
         }
         Ok(())
     }

@@ -96,7 +96,7 @@ impl Engine {
         if !is_safe {
             self.kill_named(&container.id, shown).await?;
             started?;
-            return Err(EngineError::NotPaused { why: io::Error::other("the pause ended too early") });
+            return Err(EngineError::NotPaused { reason: io::Error::other("the pause ended too early") });
         }
         started?;
         Ok(volume_locks)
@@ -133,7 +133,7 @@ impl Engine {
             match paused.await {
                 Ok(pause) => pauses.push(pause),
                 Err(_) if has_ended(pid) => {}
-                Err(why) => return Err(EngineError::NotPaused { why }),
+                Err(reason) => return Err(EngineError::NotPaused { reason }),
             }
         }
         Ok(pauses)

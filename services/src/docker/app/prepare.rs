@@ -204,7 +204,7 @@ impl Engine {
             gets_holder(new.plan, part) && self.give_holder(service, &name, &mut body, &further).await?;
 
         let mut body = serde_json::to_value(body)
-            .map_err(|e| EngineError::Garbled { what: what.clone(), why: e.to_string() })?;
+            .map_err(|e| EngineError::Garbled { what: what.clone(), reason: e.to_string() })?;
         body["Image"] = json!(image.name);
         add_trusted_roots(&mut body, new, &image.config);
         adjust(&mut body);
@@ -229,7 +229,7 @@ impl Engine {
         for warning in created["Warnings"].as_array().into_iter().flatten() {
             tracing::warn!(%service, part = new.name, "{warning}");
         }
-        let no_id = || EngineError::Garbled { what: what.clone(), why: "it has no id".into() };
+        let no_id = || EngineError::Garbled { what: what.clone(), reason: "it has no id".into() };
         let id = created["Id"].as_str().ok_or_else(no_id)?.to_owned();
         if !has_holder {
             self.join_networks(&id, &name, &further).await?;

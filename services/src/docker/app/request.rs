@@ -165,7 +165,7 @@ impl Engine {
 
         labels.extend(self.labels_of(&new.plan.service));
         let creation = serde_json::to_string(&new.label())
-            .map_err(|e| EngineError::Garbled { what: "describe a part".into(), why: e.to_string() })?;
+            .map_err(|e| EngineError::Garbled { what: "describe a part".into(), reason: e.to_string() })?;
         let own = [
             (LABEL_PLAN, new.plan.part_hash(new.part)),
             (LABEL_CREATION, creation),

@@ -23,8 +23,8 @@ fn registries(dir: &Path, settings: &str) -> Registries {
     Registries::new(dir.to_owned())
 }
 
-fn refused(status: u16, why: &str) -> EngineError {
-    EngineError::Refused { what: "get it".into(), status, why: why.into() }
+fn refused(status: u16, reason: &str) -> EngineError {
+    EngineError::Refused { what: "get it".into(), status, reason: reason.into() }
 }
 
 #[tokio::test]
@@ -114,7 +114,8 @@ fn pauses_after_download_limits_get_longer() {
 #[test]
 fn a_refusal_of_a_registry_is_explained_with_a_remedy() {
     let registries = Registries::new(PathBuf::new());
-    let explained = |why: &str| registries.explain("ghcr.io/me/app:1", refused(500, why), Instant::now());
+    let explained =
+        |reason: &str| registries.explain("ghcr.io/me/app:1", refused(500, reason), Instant::now());
 
     let denied = "Head \"https://ghcr.io/v2/me/app/manifests/1\": denied";
     let message = explained(denied).to_string();
@@ -136,7 +137,7 @@ fn a_refusal_of_a_registry_is_explained_with_a_remedy() {
         assert!(matches!(explained(other), EngineError::Refused { .. }), "{other}");
     }
 
-    let build = EngineError::Image { image: "thermidor/web:1".into(), why: "the command failed".into() };
+    let build = EngineError::Image { image: "thermidor/web:1".into(), reason: "the command failed".into() };
     let build = build.with_output("npm: 429 Too Many Requests".into());
     let message = registries.explain("thermidor/web:1", build, Instant::now()).to_string();
     assert!(message.contains("npm") && registries.check("nginx", Instant::now()).is_ok(), "{message}");

@@ -55,8 +55,8 @@ struct ChildResponses {
 
 #[derive(Debug, thiserror::Error)]
 pub enum ChildError {
-    #[error("can't start {what}: {why:#}")]
-    Unstarted { what: &'static str, why: anyhow::Error },
+    #[error("can't start {what}: {reason:#}")]
+    Unstarted { what: &'static str, reason: anyhow::Error },
     #[error("{what} fails at each start; the daemon's log says why")]
     Failing { what: &'static str },
 }
@@ -120,7 +120,7 @@ impl FillerChild {
             self.kill();
         }
         if self.started.is_none() {
-            self.started = Some(self.start().await.map_err(|why| ChildError::Unstarted { what, why })?);
+            self.started = Some(self.start().await.map_err(|reason| ChildError::Unstarted { what, reason })?);
         }
 
         if let Some(started) = &mut self.started
