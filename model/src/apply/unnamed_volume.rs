@@ -6,12 +6,9 @@ use crate::event::ServiceEvent;
 use crate::name::{ServiceName, UnixMs, VolumeName};
 use crate::refusal::ServiceRefusal;
 use crate::replica::SIZE_MAX_BYTES;
-use crate::spec::HomeSpec;
+use crate::spec::{HomeSpec, usual_unnamed_volume};
 use crate::state::State;
 use std::collections::BTreeSet;
-
-/// So much of a service's name fits into the name of its unnamed volume.
-const NAME_PREFIX_MAX: usize = 28;
 
 impl State {
     /// Whether folders can be added to a service's unnamed volume now. An update or a restore needs the volumes with
@@ -75,7 +72,7 @@ impl State {
                 && self.volumes.get(name).is_none_or(|volume| volume.service == *service)
         };
         let numbers = std::iter::once(String::new()).chain((2..100).map(|number| format!("-{number}")));
-        let names = numbers.map(|number| format!("{:.NAME_PREFIX_MAX$}-unnamed{number}", service.as_str()));
+        let names = numbers.map(|number| usual_unnamed_volume(service) + &number);
         names.filter_map(|name| VolumeName::new(name).ok()).find(is_free)
     }
 }

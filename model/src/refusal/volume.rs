@@ -144,6 +144,11 @@ impl VolumeRefusal {
                 refused(format!("{radiator} is in sync for {volume}: nothing needs promoting"))
             }
 
+            Self::Declared { volume, service } if volume.looks_unnamed() => {
+                let hint = "list the paths at which it is mounted, such as /.thermidor-old, under the service's \
+                            `disposable:`, and run `thermidor apply home.yaml` first";
+                refused(format!("service {service} uses volume {volume}")).advise(": ", hint)
+            }
             Self::Declared { volume, service } => {
                 let hint = "remove the service, or the volume from it, from home.yaml and run \
                             `thermidor apply home.yaml` first";

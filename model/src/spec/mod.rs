@@ -64,7 +64,7 @@ pub use sealed_values::{
 };
 pub use suggest::{near_name, nearest, unknown_name, unknown_name_hint};
 pub use units::{exact_size_text, size_bytes};
-pub use unnamed_volume::FORMER_CONTENTS;
+pub use unnamed_volume::{FORMER_CONTENTS, usual_unnamed_volume};
 pub use used_variables::{SHELL_FILE, UsedVariable, UsedVariables};
 pub use web_types::{LAN_DOMAINS, WEB_DATA, WEB_HTTP, WEB_HTTPS, WebSpec, is_lan_name};
 

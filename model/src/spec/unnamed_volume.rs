@@ -13,6 +13,22 @@ use std::path::Path;
 /// becomes `/.thermidor-old/db`. The new volume is filled from there.
 pub const FORMER_CONTENTS: &str = "/.thermidor-old";
 
+/// So much of a service's name fits into the name of its unnamed volume, with room for a number.
+const NAME_PREFIX_MAX: usize = 28;
+
+const NAME_SUFFIX: &str = "-unnamed";
+
+/// The name of a service's unnamed volume, unless another volume has it or the service was renamed.
+pub fn usual_unnamed_volume(service: &ServiceName) -> String {
+    format!("{:.NAME_PREFIX_MAX$}{NAME_SUFFIX}", service.as_str())
+}
+
+impl VolumeName {
+    pub(crate) fn looks_unnamed(&self) -> bool {
+        self.as_str().contains(NAME_SUFFIX)
+    }
+}
+
 impl ServiceSpec {
     /// Whether the folders of its image may get an unnamed volume. An app has them in its one volume, and a recipe
     /// keeps all its data in the volume that it requires.

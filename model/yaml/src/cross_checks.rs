@@ -6,6 +6,7 @@ use super::service::Draft;
 use std::collections::{BTreeMap, BTreeSet};
 use thermidor_model::gateway::PASSED_PORT;
 use thermidor_model::spec::nearest;
+use thermidor_model::spec::usual_unnamed_volume;
 use thermidor_model::{ServiceName, State, VolumeName};
 
 pub(super) fn check(
@@ -110,7 +111,9 @@ fn check_volumes(drafts: &Drafts<'_>, home: Option<&State>, findings: &mut Findi
     let in_force = home.and_then(State::spec).into_iter().flat_map(|spec| spec.services.values());
     let unnamed: BTreeSet<&VolumeName> = in_force.filter_map(|service| service.unnamed_volume()).collect();
     for (volume, (key, _)) in &drafts.volumes {
-        if !users.contains_key(volume) && !unnamed.contains(volume) {
+        let is_unnamed = unnamed.contains(volume)
+            || drafts.services.keys().any(|service| usual_unnamed_volume(service) == volume.as_str());
+        if !users.contains_key(volume) && !is_unnamed {
             findings.notice(key.place, format!("no service uses volume `{volume}`: it is not created"));
         }
     }

@@ -107,7 +107,20 @@ fn the_volume_of_a_services_image_outlives_its_radiator_and_takes_cp_and_run() -
         &home,
         "$T exec db -- cat /db/rows /.thermidor-old/db/rows",
         &["seed\none\ntwo"; 2].join("\n"),
-    )
+    )?;
+
+    an_earlier_backup_is_restored_as_its_hint_says(&home, &first)
+}
+
+fn an_earlier_backup_is_restored_as_its_hint_says(home: &Home, without_mount: &str) -> Result<()> {
+    let refusal = home.expect_refusal_on(SEAT, &["restore", "db", "--yes"])?;
+    ensure!(refusal.contains("from before db had the volume rows at /db"), "{refusal}");
+
+    shell(home, "$T restore db --cancel --yes")?;
+    home.apply(without_mount)?;
+    await_output(home, "$T exec db -- sh -c 'test ! -e /.thermidor-old && echo later >> /db/rows'", "")?;
+    shell(home, "$T restore db --yes")?;
+    await_output(home, "$T exec db -- cat /db/rows", "seed\none\ntwo")
 }
 
 fn files_are_copied_in_and_out(home: &Home) -> Result<()> {

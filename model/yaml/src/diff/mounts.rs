@@ -55,7 +55,11 @@ pub(super) fn compare_mounts(
     out: &mut Difference,
 ) {
     let what = format!("services.{name}.volumes");
-    let without = |all: &[MountSpec], mount: &MountSpec| !all.contains(mount);
+    // home.yaml does not have the mounts of an unnamed volume, so they are shown only when their folder goes.
+    let without = |all: &[MountSpec], mount: &MountSpec| {
+        let is_same_folder = |other: &MountSpec| other.is_unnamed && other.subpath == mount.subpath;
+        if mount.is_unnamed { !all.iter().any(is_same_folder) } else { !all.contains(mount) }
+    };
     for gone in was.volumes.iter().filter(|mount| without(&now.volumes, mount)) {
         let volume = &gone.volume;
         let consequence = match declared_service_of(new, volume) {
@@ -78,6 +82,9 @@ pub(super) fn compare_mounts(
         let consequence = match before {
             Some(before) if before.volume == added.volume => {
                 format!("{RESTARTS}; the files that it has there now stay in {}", source_folder(before))
+            }
+            Some(before) if before.is_unnamed && !has_data => {
+                format!("{RESTARTS}; it gets a copy of the files that volume {} has there", before.volume)
             }
             Some(before) if !has_data => {
                 format!("{RESTARTS}; it starts empty: the data in volume {} stays there", before.volume)

@@ -13,7 +13,7 @@ use thermidor_api::backups::FoundBackup;
 use thermidor_backup::restic::Snapshot;
 use thermidor_backup::vault::BlobName;
 use thermidor_model::restore::{RestoreOptions, RestoreStage};
-use thermidor_model::spec::FORMER_CONTENTS;
+use thermidor_model::spec::usual_unnamed_volume;
 use thermidor_model::{Problem, ProblemCode, ServiceName, State, VolumeName};
 
 /// How long a command waits to learn which backup is used. The restore itself has no such limit.
@@ -146,7 +146,7 @@ impl Restores {
             }
         }
         if options.path.is_none() && waits_since.is_none() {
-            ensure_files_are_seen(state, service, &offer, &paths)?;
+            ensure_files_are_seen(state, service, &offer, &trees, &paths).await?;
         }
         if !paths.is_empty() {
             self.ensure_databases_stay_whole(state, service, options, &offer, &trees).await?;
@@ -168,26 +168,33 @@ impl Restores {
 
 /// Fails if a backup has a folder only in the service's unnamed volume, while another volume is mounted there by now. The
 /// service would go on with its present files.
-fn ensure_files_are_seen(
+async fn ensure_files_are_seen(
     state: &State,
     service: &ServiceName,
     offer: &SnapshotOffer,
+    trees: &[BlobName],
     in_backup: &[(String, String)],
 ) -> anyhow::Result<()> {
-    let Some(spec) = state.declared_service(service) else { return Ok(()) };
-    let is_in_backup = |volume: &VolumeName| in_backup.iter().any(|(name, _)| name == volume.as_str());
-    let former = spec.volumes.iter().filter(|mount| mount.is_unnamed && is_in_backup(&mount.volume));
-    let mut successors = former.filter_map(|mount| spec.mount_at(mount.path.strip_prefix(FORMER_CONTENTS)?));
-    let Some(missing) = successors.find(|mount| !is_in_backup(&mount.volume)) else { return Ok(()) };
+    let Some(spec) = state.declared_service(service).filter(|spec| spec.takes_unnamed_volume()) else {
+        return Ok(());
+    };
+    let unnamed = spec.unnamed_volume().map_or_else(|| usual_unnamed_volume(service), VolumeName::to_string);
+    let is_missing = |volume: &VolumeName| in_backup.iter().all(|(name, _)| name != volume.as_str());
 
-    let id = short_id(&offer.snapshot);
-    anyhow::bail!(
-        "{}'s backup {id} is from before {service} had the volume {} at {}: take that mount out of home.yaml, apply, \
-         and restore again",
-        offer.vault,
-        missing.volume,
-        missing.path
-    )
+    for mount in spec.volumes.iter().filter(|mount| !mount.is_unnamed && is_missing(&mount.volume)) {
+        let path = format!("{ALL_VOLUMES}/{unnamed}{}", mount.path);
+        let has_folder = offer.backups.contents().await?.has(trees, &path).await;
+        anyhow::ensure!(
+            !has_folder.map_err(|e| offer.explain(service, e))?,
+            "{}'s backup {} is from before {service} had the volume {} at {}. Run `thermidor restore {service} \
+             --cancel`, take that mount out of home.yaml, apply, and restore again once {service} runs",
+            offer.vault,
+            short_id(&offer.snapshot),
+            mount.volume,
+            mount.path
+        );
+    }
+    Ok(())
 }
 
 /// The snapshots that may have what was deleted since a time: the last complete one before it, and all later ones.

@@ -13,7 +13,7 @@ use std::time::Duration;
 use thermidor_api::format::bytes;
 use thermidor_api::status::{HomeStatus, LARGE_WRITE_BYTES};
 use thermidor_api::{CommandError, client, request};
-use thermidor_app_data::live::container_paths::{PartView, rooted};
+use thermidor_app_data::live::container_paths::{ContainerPathError, PartView, rooted};
 use thermidor_app_data::live::copy_in::{CopyEnds, CopyTally, Outgoing, QUIET_S};
 use thermidor_app_data::live::copy_out::{NothingThere, fetch};
 use thermidor_app_data::live::database_copy::DatabaseRefusal;
@@ -96,7 +96,14 @@ fn view_of(
             return Err(refused(format!("{name} has no parts")).with_hint(format!("write {name}:PATH")));
         }
     };
-    view.map_err(|e| container_path_error(e, name, &format!("{name}/PART:PATH")))
+    let has_run = state.services.get(name).is_some_and(|placed| placed.epoch > 0);
+    view.map_err(|e| match e {
+        ContainerPathError::Outside { .. } if spec.takes_unnamed_volume() && !has_run => {
+            refused(format!("{name} has no volume at {} yet", path.display()))
+                .with_hint("if its image has a VOLUME there, try again once it runs")
+        }
+        e => container_path_error(e, name, &format!("{name}/PART:PATH")),
+    })
 }
 
 pub fn main(paths: &Paths, args: &CpArgs) -> Result<(), CommandError> {

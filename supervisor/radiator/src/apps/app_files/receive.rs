@@ -201,7 +201,12 @@ async fn handle_live_order(
         Err(reason) => return CopyResponse::Again(reason.to_string()),
     };
 
-    if writes && of_service.is_some() && awaits_former_files(containers, app) {
+    // A service's first start fills its volumes from the image, and gives their folders to its user.
+    let is_before_start = writes && of_service.is_some() && !has_started(containers, app);
+    if is_before_start && !node.state().borrow().overrides.stopped.contains(app) {
+        return CopyResponse::Again(format!("{app} is starting"));
+    }
+    if is_before_start && awaits_former_files(containers, app) {
         return CopyResponse::Advised {
             text: format!(
                 "its new volume gets the files that {app} had there before at its next start, if it is empty"
@@ -233,19 +238,24 @@ async fn handle_live_order(
     }
 }
 
-/// Whether a service has yet to start with a volume that takes the place of its unnamed one, or of files outside volumes.
+/// Whether a service's container here is as declared and has run, or its job has completed and will not run.
+fn has_started(containers: &Containers, service: &ServiceName) -> bool {
+    let is_completed = containers.node.state().borrow().completed_services.contains(service);
+    let observed = containers.shared.lock();
+    is_completed
+        || observed.container(service).is_some_and(|seen| seen.is_current && seen.status.started_at.is_some())
+}
+
+/// Whether a service has a volume that takes the place of its unnamed one, or of files outside volumes.
 fn awaits_former_files(containers: &Containers, service: &ServiceName) -> bool {
     let state = containers.node.state().borrow();
     let mut mounts = state.declared_service(service).into_iter().flat_map(|spec| &spec.volumes);
     let outdated_before = state.layer_rules(service, containers.node.id()).outdated_before;
 
     let observed = containers.shared.lock();
-    let has_started =
-        observed.container(service).is_some_and(|seen| seen.is_current && seen.status.started_at.is_some());
     let mut set_aside = observed.data_set_aside().iter().filter(|aside| aside.service == *service);
-    !has_started
-        && (mounts.any(|mount| mount.is_unnamed && mount.path.starts_with(FORMER_CONTENTS))
-            || set_aside.any(|aside| aside.awaits_start && aside.epoch >= outdated_before))
+    mounts.any(|mount| mount.is_unnamed && mount.path.starts_with(FORMER_CONTENTS))
+        || set_aside.any(|aside| aside.awaits_start && aside.epoch >= outdated_before)
 }
 
 /// Whether a person has stopped an app, and no `thermidor run` needs any of its parts meanwhile.

@@ -126,8 +126,8 @@ async fn explain_missing_placement(node: &Node, leader: &Leader, app: &ServiceNa
         return CopyResponse::Again("the home has no leader".into());
     };
 
-    if state.declared_app(app).is_none() {
-        return CopyResponse::Refused(format!("{app} is no longer an app of home.yaml"));
+    if state.declared_service(app).is_none() {
+        return CopyResponse::Refused(format!("{app} is no longer in home.yaml"));
     }
     if state.overrides.stopped.contains(app) && !state.is_held(app) && state.awaits_data(app) {
         return CopyResponse::Advised {
