@@ -39,9 +39,15 @@ impl HeldMounts {
     /// Frees a volume process that was killed while it mounted its device, and so waits for itself. On a real machine
     /// its successor does that.
     pub fn abort_connections(&self) -> Result<(), LabError> {
+        // Without systemd, nothing may have mounted the folder of the connections.
+        let connections = Path::new("/sys/fs/fuse/connections");
+        if mountinfo::mount_at(connections).map_err(at("find the mount of", connections))?.is_none() {
+            output(Command::new("mount").args(["-t", "fusectl", "fusectl"]).arg(connections))?;
+        }
+
         let of_machine: BTreeSet<String> = fuse_devices(std::process::id()).collect();
         for minor in self.fuse.difference(&of_machine).filter_map(|device| device.strip_prefix("0:")) {
-            let abort = Path::new("/sys/fs/fuse/connections").join(minor).join("abort");
+            let abort = connections.join(minor).join("abort");
             if abort.exists() {
                 fs::write(&abort, "1").map_err(at("write", &abort))?;
             }
