@@ -61,6 +61,9 @@ impl Carry {
         binds.sort_by(|a, b| a.path.cmp(&b.path));
         for bind in binds.iter().filter(|bind| !bind.read_only) {
             let is_below = |file: &String| *file != bind.path && Path::new(file).starts_with(&bind.path);
+            if !aside.volumes.is_empty() && !aside.volumes.contains(&bind.path) {
+                continue;
+            }
             // A person may have deleted the files, and left their record.
             if !aside.data.iter().any(is_below) || !aside.path_of(&bind.path).is_dir() {
                 continue;
@@ -104,8 +107,9 @@ impl Carry {
                 let top = Path::new(bind.subpath.as_deref().unwrap_or_default());
                 copy_tree(&from, &bind.host, top)?;
                 rustix::fs::syncfs(subpath::create_below(&bind.host, top)?)?;
-            } else {
-                // After a failover in the middle of this, the service must not find half a database.
+            } else if Filling::is_due(bind)? {
+                // It may have been filled with the folder above it. After a failover in the middle of this, the
+                // service must not find half a database.
                 let filling = Filling::begin(bind)?;
                 let copy = filling.staging().join("carried");
                 copy_tree(&from, filling.staging(), Path::new("carried"))?;
@@ -117,8 +121,13 @@ impl Carry {
             tracing::info!(service = %aside.service, path = %bind.path, "filled the new volume from the former container");
         }
 
-        // The container that has them in its own volumes may be removed before it ever starts.
-        aside.awaits_start = aside.handed_to.is_some();
+        // A folder that is not mounted goes on waiting: a failed update brings its image back, and a container that has
+        // it in its own volume may be removed before it ever starts.
+        aside.volumes.retain(|folder| self.binds.iter().all(|bind| bind.path != *folder));
+        aside.awaits_start = !aside.volumes.is_empty();
+        let is_handed_on =
+            |file: &String| aside.handed_on.iter().any(|folder| Path::new(file).starts_with(folder));
+        aside.is_passed_over = !aside.data.iter().all(is_handed_on);
         aside.write()
     }
 }

@@ -50,7 +50,8 @@ impl Engine {
         let rules = (self.layer_rules)(service);
         let mut volumes = container.own_volumes();
         volumes.retain(|own| !rules.is_disposable(Path::new(&own.path)));
-        if self.is_trial || container.part().is_some() || volumes.is_empty() {
+        let is_unused = volumes.is_empty() && container.started_at().is_none();
+        if self.is_trial || container.part().is_some() || is_unused {
             return Ok(());
         }
 
@@ -100,7 +101,8 @@ impl Engine {
         }
 
         let container = self.inspect_alone(id).await?.filter(|container| container.started_at().is_none());
-        let volumes = container.map(|container| container.engine_volumes()).unwrap_or_default();
+        let mut volumes = container.map(|container| container.engine_volumes()).unwrap_or_default();
+        volumes.retain(|own| !rules.is_disposable(Path::new(&own.path)));
         let id = id.to_owned();
         let layer_lock = self.lock_layer(&id).await;
         let handed_on = blocking(move || {
@@ -146,18 +148,20 @@ fn save(mut aside: SetAside, volumes: &[OwnVolume]) -> io::Result<()> {
 /// Replaces the image's files in the volumes of a new container with those that were set aside at their paths.
 fn hand_on(mut aside: SetAside, volumes: &[OwnVolume], id: &str) -> io::Result<()> {
     aside.handed_to = None;
+    aside.handed_on.clear();
     for volume in volumes {
         let from = aside.path_of(&volume.path);
         if !aside.volumes.contains(&volume.path) || !from.is_dir() {
             continue;
         }
 
-        fs::remove_dir_all(&volume.source)?;
+        remove_dir_if_there(&volume.source)?;
         fs::create_dir(&volume.source)?;
         let entries = entries_below(&from, Path::new("/"), &|_| true)?;
         place_tree(&from, &entries, &volume.source, Path::new(""), Transfer::Link)?;
         rustix::fs::syncfs(File::open(&volume.source)?)?;
         aside.handed_to = Some(id.to_owned());
+        aside.handed_on.insert(volume.path.clone());
     }
     aside.write()
 }
@@ -166,8 +170,12 @@ fn hand_on(mut aside: SetAside, volumes: &[OwnVolume], id: &str) -> io::Result<(
 fn dismiss_handed_on(of_service: &Path, id: &str) -> io::Result<()> {
     for mut aside in SetAside::all_in(of_service)? {
         if aside.handed_to.as_deref() == Some(id) {
-            aside.data.clear();
-            aside.awaits_start = false;
+            for folder in std::mem::take(&mut aside.handed_on) {
+                aside.data.retain(|file| !Path::new(file).starts_with(&folder));
+                aside.volumes.remove(&folder);
+            }
+            aside.handed_to = None;
+            aside.awaits_start = !aside.volumes.is_empty();
             aside.write()?;
         }
     }

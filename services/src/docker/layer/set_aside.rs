@@ -44,12 +44,19 @@ pub struct SetAside {
     /// The paths in the container whose new volumes are being filled from these files.
     #[serde(default)]
     pub(super) carried: BTreeSet<String>,
-    /// The folders of the engine's volumes, if these are their files and not those of the layer.
+    /// The folders of the engine's volumes that still wait for a container, if these are their files and not those of
+    /// the layer.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) volumes: BTreeSet<String>,
     /// The id of the container whose own volumes were filled from these files.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) handed_to: Option<String>,
+    /// The folders that it has got.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) handed_on: BTreeSet<String>,
+    /// Whether the service has started without some of these files. They may still wait, for an image that comes back.
+    #[serde(default)]
+    pub is_passed_over: bool,
 }
 
 impl SetAside {
@@ -66,6 +73,8 @@ impl SetAside {
             carried: BTreeSet::new(),
             volumes: BTreeSet::new(),
             handed_to: None,
+            handed_on: BTreeSet::new(),
+            is_passed_over: false,
         }
     }
 

@@ -124,6 +124,17 @@ async fn an_own_volume_is_handed_on_while_the_home_has_no_volume_for_it() {
 }
 
 #[tokio::test]
+async fn an_own_volume_is_reported_and_waits_while_an_image_without_it_is_tried() {
+    let mut fixture = set_up().await;
+    let plan = counter(&mut fixture);
+    run_as_released(&fixture, &plan).await;
+
+    assert_eq!(run(&fixture, &script("notes", "exit 9"), 4).await, 9);
+    assert!(fixture.engine.maintain_set_aside().await.unwrap()[0].is_passed_over);
+    assert_eq!(run(&fixture, &plan, 5).await, 2);
+}
+
+#[tokio::test]
 async fn an_own_volume_is_only_kept_once_the_service_has_run_elsewhere() {
     let mut fixture = set_up().await;
     let plan = counter(&mut fixture);

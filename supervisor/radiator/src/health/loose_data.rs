@@ -125,7 +125,9 @@ pub(crate) fn problems(observed: &Observed, state: &State, node: NodeId) -> Vec<
     }
 
     // Whether a new volume takes the data is decided within moments, when the service starts.
-    let is_decided = |aside: &&SetAside| !aside.awaits_start || !state.is_active_on(&aside.service, node);
+    let is_decided = |aside: &&SetAside| {
+        !aside.awaits_start || aside.is_passed_over || !state.is_active_on(&aside.service, node)
+    };
     let set_aside = observed.data_set_aside().iter().filter(is_decided);
     all.extend(set_aside.filter_map(|aside| set_aside_problem(aside, &state.name_of(node))));
     all
