@@ -2,6 +2,7 @@
 //! and moved up once all are durable. While that hidden folder exists the filling counts as interrupted, and is repeated.
 
 use super::app::folders::{VolumeEntry, subpath};
+use super::layer::copy_tree;
 use super::subpath::create_below;
 use super::{BindMount, EngineError};
 use rustix::fs::{FileType, syncfs};
@@ -11,6 +12,8 @@ use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
 const STAGING: &str = ".thermidor-filling";
+/// The folder in [`STAGING`] to which a tree is copied.
+const COPY: &str = "copy";
 
 /// A folder that is being filled. No container that mounts it may run meanwhile. All methods block.
 #[derive(Debug, Clone)]
@@ -38,6 +41,14 @@ impl Filling {
             is_empty &= name == "lost+found";
         }
         Ok(is_empty)
+    }
+
+    /// Fills the source of a mount with a copy of the folder `from`.
+    pub(super) fn copy_from(from: &Path, bind: &BindMount) -> io::Result<()> {
+        let filling = Self::begin(bind)?;
+        let copy = filling.staging.join(COPY);
+        copy_tree(from, &filling.staging, Path::new(COPY))?;
+        filling.finish(Some(&copy))
     }
 
     /// Creates the folder if it is missing, and an empty staging folder in it.

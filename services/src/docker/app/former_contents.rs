@@ -3,7 +3,6 @@
 
 use super::plan::short_hash;
 use crate::docker::filling::{Filling, cant_fill};
-use crate::docker::layer::copy_tree;
 use crate::docker::lifecycle::require_mounted;
 use crate::docker::subpath::create_below;
 use crate::docker::{BindMount, EngineError};
@@ -52,10 +51,7 @@ fn take_over(bind: &BindMount, former: &BindMount) -> io::Result<()> {
     create_below(&former.host, super::folders::subpath(former))?;
     let has_contents = fs::read_dir(former.source())?.next().is_some();
     if has_contents && Filling::is_due(bind)? {
-        let filling = Filling::begin(bind)?;
-        let copy = filling.staging().join("former");
-        copy_tree(&former.source(), filling.staging(), Path::new("former"))?;
-        filling.finish(Some(&copy))?;
+        Filling::copy_from(&former.source(), bind)?;
     }
     write_atomic(&mark, b"")
 }

@@ -295,16 +295,19 @@ impl Engine {
         };
 
         let Some((_, found)) = self.find_image(&name).await? else { return Ok(None) };
-        let facts = self.image_facts(&found.id).await?;
-        let volumes = facts.config["Volumes"].as_object().into_iter().flatten();
-        Ok(Some(volumes.map(|(path, _)| path.clone()).collect()))
+        self.declared_volumes(&found.id).await.map(Some)
     }
 
     /// The folders that an image on this machine declares as volumes, as absolute paths without `.` and `..`.
     pub async fn folders_of_image(&self, image: &ImageSource) -> Result<BTreeSet<String>, EngineError> {
-        let facts = self.image_facts(&self.local_name(image).await?).await?;
+        let volumes = self.declared_volumes(&self.local_name(image).await?).await?;
+        Ok(volumes.iter().map(|path| format!("/{}", plain(path).display())).collect())
+    }
+
+    async fn declared_volumes(&self, image: &str) -> Result<Vec<String>, EngineError> {
+        let facts = self.image_facts(image).await?;
         let volumes = facts.config["Volumes"].as_object().into_iter().flatten();
-        Ok(volumes.map(|(path, _)| format!("/{}", plain(path).display())).collect())
+        Ok(volumes.map(|(path, _)| path.clone()).collect())
     }
 
     /// Maps the paths of unnamed volumes to their places in the app's volume, for each part that has a container here.

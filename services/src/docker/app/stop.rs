@@ -14,11 +14,8 @@ use thermidor_fence::remove_app_group;
 use thermidor_host::durable_file::{remove_if_there, write_atomic};
 use thermidor_host::threads::blocking;
 use thermidor_model::ServiceName;
-use thermidor_model::spec::{AppSpec, PartName};
+use thermidor_model::spec::{AppSpec, PartName, STOP_GRACE_DEFAULT_S};
 use thermidor_model::update::WHOLE_SERVICE;
-
-/// Docker's default grace period, for a container that sets none.
-const DEFAULT_GRACE_S: u64 = 10;
 
 /// The file among the epochs of restore tests which says that there may be networks to remove. No service has such a
 /// name.
@@ -180,7 +177,7 @@ impl Engine {
 
 pub(super) fn own_grace(container: &Inspected) -> Duration {
     let seconds = container.config.stop_timeout.and_then(|seconds| u64::try_from(seconds).ok());
-    Duration::from_secs(seconds.unwrap_or(DEFAULT_GRACE_S))
+    Duration::from_secs(seconds.unwrap_or(STOP_GRACE_DEFAULT_S))
 }
 
 /// A part, and an action on it.

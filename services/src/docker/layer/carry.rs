@@ -110,10 +110,7 @@ impl Carry {
             } else if Filling::is_due(bind)? {
                 // It may have been filled with the folder above it. After a failover in the middle of this, the
                 // service must not find half a database.
-                let filling = Filling::begin(bind)?;
-                let copy = filling.staging().join("carried");
-                copy_tree(&from, filling.staging(), Path::new("carried"))?;
-                filling.finish(Some(&copy))?;
+                Filling::copy_from(&from, bind)?;
             }
 
             aside.data.retain(|file| !Path::new(file).starts_with(&bind.path));

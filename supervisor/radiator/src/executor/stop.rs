@@ -11,15 +11,13 @@ use thermidor_host::threads::blocking;
 use thermidor_machine::guard::FenceRegistry;
 use thermidor_model::ServiceName;
 use thermidor_model::app_start::AppRun;
+use thermidor_model::spec::STOP_GRACE_DEFAULT_S;
 use thermidor_model::state::Phase;
 use thermidor_services::docker::{ContainerStatus, cgroup_of, ignores_sigterm};
 use tracing::{info, warn};
 
 /// How often a move checks whether the containers have ended.
 const CGROUP_POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// The grace period of a service that is no longer declared.
-const DEFAULT_GRACE_S: u64 = 10;
 
 /// Stops the parts that a person has stopped, and those that start again with one that they depend on.
 pub(super) async fn stop_parts(
@@ -58,8 +56,8 @@ pub(super) async fn stop(containers: &Containers, service: &ServiceName, epoch: 
         Some((spec, pid)) => (containers.hooks.before_stop)(containers, service, spec, pid).await,
         None => None,
     };
-    let grace =
-        grace_left.unwrap_or(Duration::from_secs(spec.map_or(DEFAULT_GRACE_S, |spec| spec.stop_grace_s)));
+    let grace = grace_left
+        .unwrap_or(Duration::from_secs(spec.map_or(STOP_GRACE_DEFAULT_S, |spec| spec.stop_grace_s)));
     let grace_without_engine = if service_pid.is_some_and(ignores_sigterm) { Duration::ZERO } else { grace };
     // The parts of an app have their own grace periods.
     let grace = if found.as_ref().is_some_and(ContainerStatus::is_app) { Duration::MAX } else { grace };
