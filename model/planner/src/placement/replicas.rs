@@ -263,10 +263,35 @@ impl DeclaredVolume<'_> {
         self.is_allowed(node) && !self.view.state.is_powered_off(node)
     }
 
+    /// Whether this is a new unnamed volume into which the service's data has yet to be copied, which happens before
+    /// its next start. A second replica would let a failover start the service without that data.
+    fn awaits_former_data(&self) -> bool {
+        let state = self.view.state;
+        let service = self.service();
+        let volume = self.volume;
+        let Some(last_run) = state.last_runs.get(service) else { return false };
+
+        let has_only_first_replica =
+            volume.set_version == 1 && volume.replicas.contains_key(&last_run.radiator);
+        if self.spec.unnamed_volume() != Some(self.name) || !has_only_first_replica {
+            return false;
+        }
+        // The service would wait for the replica, and the replica for the service.
+        if volume.stops_its_service() {
+            return false;
+        }
+
+        let instance = self.view.report(last_run.radiator).and_then(|report| report.instances.get(service));
+        let has_started = instance.zip(state.services.get(service)).is_some_and(|(instance, placed)| {
+            instance.epoch == placed.epoch && (instance.running || instance.ended_by_itself)
+        });
+        volume.epoch == 0 || (volume.active.is_some() && !has_started)
+    }
+
     fn add_missing(&self) -> Option<Command> {
         let view = self.view;
         let volume = self.volume;
-        if !self.lacks_replicas() {
+        if !self.lacks_replicas() || self.awaits_former_data() {
             return None;
         }
         let is_first = volume.replicas.is_empty() && volume.epoch == 0;

@@ -62,3 +62,30 @@ fn after_a_stop_it_starts_where_its_latest_data_is() {
         assert_eq!(home.active(), Some(expected));
     }
 }
+
+#[test]
+fn a_new_unnamed_volume_has_one_replica_until_the_service_has_started_with_its_data() {
+    let mut home = tied(data());
+    let replicas = |home: &Home| home.state.volumes["mail-unnamed"].replicas.len();
+    let folders = ["/app/db".to_owned()].into();
+    home.apply(Command::AddUnnamedFolders { service: mail(), folders, size_min_bytes: 1 << 30 });
+
+    // The data is copied after the activation, while no container runs.
+    while home.state.volumes["mail-unnamed"].active.is_none() {
+        home.tick();
+        assert!(replicas(&home) <= 1);
+    }
+    home.ended.insert(SALON);
+    home.run(2_000);
+    assert_eq!((home.active(), replicas(&home)), (Some(SALON), 1));
+
+    home.alive.remove(&SALON);
+    home.observed.leader = CAVE;
+    home.run(15_000);
+    assert!(home.active().is_none_or(|active| active == SALON), "it would start without its data");
+
+    home.alive.insert(SALON);
+    home.ended.clear();
+    home.run(15_000);
+    assert_eq!((home.active(), replicas(&home)), (Some(SALON), 3));
+}
