@@ -30,7 +30,8 @@ pub struct HomeBackup {
     pub inherited: Option<BackupSpec>,
     /// The services with `backup: none`.
     pub declined: BTreeSet<ServiceName>,
-    /// The services that have taken their settings from another, because the home has no top-level `backup:`.
+    /// The services that take their settings from another once they have data, because the home has no top-level
+    /// `backup:`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub followers: BTreeSet<ServiceName>,
 }

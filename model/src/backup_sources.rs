@@ -271,15 +271,31 @@ impl HomeSpec {
             return;
         }
 
+        if self.backup_to_follow(old).is_none() {
+            return;
+        }
+
+        // A service without volumes has data as soon as its image turns out to declare a `VOLUME`.
+        let may_get_data = self.services.iter().filter(|(name, service)| {
+            let is_undecided = service.backup.is_none() && !self.backup.declined.contains(*name);
+            is_undecided && service.volumes.is_empty() && service.takes_unnamed_volume()
+        });
+        let candidates = self.services_without_backup().chain(may_get_data.map(|(name, _)| name));
+        let follows =
+            |name: &&ServiceName| !old.services.contains_key(*name) || old.backup.followers.contains(*name);
+        self.backup.followers = candidates.filter(follows).cloned().collect();
+        self.back_up_followers(old);
+    }
+
+    /// Gives settings to the followers that have data and no backup yet.
+    pub(crate) fn back_up_followers(&mut self, old: &Self) {
         let Some(model) = self.backup_to_follow(old) else { return };
         // These keys are about one service's own data.
         let settings = BackupSpec { exclude: Vec::new(), mode: None, keep: Retention::default(), ..model };
 
-        let follows =
-            |name: &&ServiceName| !old.services.contains_key(*name) || old.backup.followers.contains(*name);
-        self.backup.followers = self.services_without_backup().filter(follows).cloned().collect();
+        let lacking: BTreeSet<ServiceName> = self.services_without_backup().cloned().collect();
         for (name, service) in &mut self.services {
-            if self.backup.followers.contains(name) {
+            if lacking.contains(name) && self.backup.followers.contains(name) {
                 let folders = service.folders_to_back_up(&settings);
                 service.backup = Some(BackupSpec { folders, ..settings.clone() });
             }

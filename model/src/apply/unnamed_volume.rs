@@ -34,8 +34,10 @@ impl State {
 
         let mut new = folders.clone();
         new.retain(|folder| spec.services[service].lacks_volume_at(folder));
-        let mut spec = spec.clone();
+        let former = spec;
+        let mut spec = former.clone();
         spec.mount_unnamed(self, service, &volume, new.clone());
+        spec.back_up_followers(former);
         if let Some(settings) = spec.volumes.get_mut(&volume).filter(|it| !it.driver.is_folder()) {
             settings.size_bytes = settings.size_bytes.max(size_min_bytes.min(SIZE_MAX_BYTES));
         }
@@ -144,6 +146,30 @@ mod tests {
             apply(&mut state, spec);
             assert_eq!(state.spec(), Some(&declared));
         }
+    }
+
+    #[test]
+    fn without_a_backup_of_the_whole_home_only_a_new_service_gets_one_with_its_volume() {
+        let mut old = home_spec(3);
+        let backup = BackupSpec { to: vec!["alpes".parse().unwrap()], ..BackupSpec::default() };
+        old.services.get_mut(&mail()).unwrap().backup = Some(backup.clone());
+        old.services.insert("cache".parse().unwrap(), plain_service());
+        let mut state = joined(3);
+        apply(&mut state, old.clone());
+
+        let mut new = old.clone();
+        new.services.insert(db(), plain_service());
+        new.back_up_new_services(Some(&old));
+        apply(&mut state, new);
+        let places = |state: &State, name: &str| {
+            state.spec().unwrap().services[name].backup.as_ref().map(|backup| backup.to.clone())
+        };
+        assert_eq!(places(&state, "db"), None);
+
+        for service in ["db", "cache"] {
+            done(&mut state, add(service.parse().unwrap(), "/var/db", 0));
+        }
+        assert_eq!([places(&state, "db"), places(&state, "cache")], [Some(backup.to), None]);
     }
 
     #[test]
