@@ -11,6 +11,7 @@ use crate::docker::{Engine, EngineError, LABEL_HOME, LABEL_PART};
 use bollard::query_parameters::AttachContainerOptionsBuilder;
 use serde_json::{Value, json};
 use std::net::Ipv4Addr;
+use std::path::Path;
 use thermidor_host::threads::blocking;
 use thermidor_model::spec::{Attachment, PartNetwork};
 
@@ -37,6 +38,19 @@ impl Engine {
             return Err(EngineError::Unfit(format!(
                 "{service} has its container from an earlier version, beside which no other can run: use `thermidor \
                  exec {service}`, until an update or a change in home.yaml replaces that container"
+            )));
+        }
+
+        // The command's container would get other volumes of the engine, which go with it.
+        let rules = (self.layer_rules)(service);
+        let mut engine_volumes = parts.iter().flat_map(|part| part.inspected.engine_volumes());
+        if plan.is_service()
+            && let Some(own) = engine_volumes.find(|own| !rules.is_disposable(Path::new(&own.path)))
+        {
+            return Err(EngineError::Unfit(format!(
+                "{service} has no volume for {} yet, so the command would not see that data: use `thermidor exec \
+                 {service}` while it runs",
+                own.path
             )));
         }
 

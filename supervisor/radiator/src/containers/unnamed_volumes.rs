@@ -8,13 +8,16 @@ use crate::command_support::propose_command;
 use crate::observed::Observed;
 use std::collections::BTreeSet;
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
 use std::time::Duration;
+use thermidor_api::CommandError;
 use thermidor_api::format::bytes;
 use thermidor_host::disk_space::DiskSpace;
 use thermidor_host::threads::blocking;
 use thermidor_model::spec::ServiceSpec;
 use thermidor_model::telemetry::Readiness;
-use thermidor_model::{Command, Problem, ProblemCode, ServiceName, State};
+use thermidor_model::{Command, NodeId, Problem, ProblemCode, ServiceName, State};
 use thermidor_services::docker::{ContainerSpec, EngineError, OwnVolume};
 use thermidor_worker::{Stopped, Worker};
 use tokio::sync::watch;
@@ -32,18 +35,58 @@ const DISK_RESERVE_BYTES: u64 = 1 << 30;
 enum NotAdded {
     #[error("its data gets a volume once its update or restore is over")]
     Busy,
+    #[error("its data gets a volume once that of another service is copied")]
+    Queued,
     #[error("its data gets a volume once this radiator's disk has {} free, for a copy", bytes(*.0))]
     NoRoom(u64),
     #[error("can't measure the data that its container has: {0}")]
     Unmeasured(#[from] io::Error),
     #[error("the home has not added a volume for its data yet: {0}")]
-    NotRecorded(String),
+    NotRecorded(CommandError),
 }
 
 /// The engine's volumes of a service's container here that have no volume of the home in their place yet.
 pub(crate) fn unreplicated(observed: &Observed, spec: &ServiceSpec, service: &ServiceName) -> Vec<OwnVolume> {
     let own = observed.container(service).into_iter().flat_map(|seen| &seen.status.main().unkept);
     own.filter(|own| spec.lacks_volume_at(&own.path)).cloned().collect()
+}
+
+/// Whether a person has stopped a service that may have data. After an upgrade the home may not know which radiator has
+/// the newest, until the service starts again.
+fn is_stopped_after_a_run(state: &State, service: &ServiceName) -> bool {
+    state.overrides.stopped.contains(service) && state.services.get(service).is_some_and(|it| it.epoch > 0)
+}
+
+/// Whether the data of another service that is active on this radiator has a volume, and has not been copied into it yet.
+fn is_copy_pending(observed: &Observed, state: &State, node: NodeId, except: &ServiceName) -> bool {
+    let services = state.spec().into_iter().flat_map(|spec| &spec.services);
+    let mut others = services.filter(|(name, _)| *name != except && state.is_active_on(name, node));
+    others.any(|(name, spec)| {
+        let Some(volume) = spec.unnamed_volume().and_then(|volume| state.volumes.get(volume)) else {
+            return false;
+        };
+        let has_started =
+            observed.container(name).is_some_and(|seen| seen.is_current && seen.status.started_at.is_some());
+        volume.epoch == 0 || (volume.set_version == 1 && !has_started)
+    })
+}
+
+/// Returns the bytes that these volumes take in a volume of the home. Fails if the data folder has no room. Blocks.
+fn measure(with_data: &[OwnVolume], data_folder: &Path) -> Result<u64, NotAdded> {
+    let device = data_folder.metadata()?.dev();
+    let mut data_bytes = 0;
+    let mut needed = DISK_RESERVE_BYTES;
+    for own in with_data {
+        let size = own.size_of_copy()?;
+        data_bytes += size;
+        // Files can't be linked across file systems, so they are then copied when they are set aside, too.
+        needed += if own.source.metadata()?.dev() == device { size } else { 2 * size };
+    }
+
+    if data_bytes > 0 && DiskSpace::of(data_folder)?.free < needed {
+        return Err(NotAdded::NoRoom(needed));
+    }
+    Ok(data_bytes)
 }
 
 impl Containers {
@@ -77,7 +120,7 @@ impl Containers {
         folders.retain(|folder| spec.lacks_volume_at(folder));
         let has_run_elsewhere =
             state.last_runs.get(service).is_some_and(|last| last.radiator != self.node.id());
-        if has_run_elsewhere || folders.is_empty() {
+        if has_run_elsewhere || is_stopped_after_a_run(&state, service) || folders.is_empty() {
             return Ok(None);
         }
 
@@ -85,7 +128,8 @@ impl Containers {
         let mut with_data = unreplicated(&self.shared.lock(), spec, service);
         with_data.retain(|own| folders.contains(&own.path));
         match self.add_unnamed_folders(service, folders, with_data).await {
-            Ok(()) | Err(NotAdded::NotRecorded(_)) => Ok(waiting()),
+            Ok(()) => Ok(waiting()),
+            Err(reason @ NotAdded::NotRecorded(_)) => Ok(Some(Readiness::Preparing(reason.to_string()))),
             // Otherwise the service would start on another radiator, without its data.
             Err(reason) => {
                 info!(%service, "its container gets a volume of the engine for now: {reason}");
@@ -105,17 +149,19 @@ impl Containers {
         }
         folders.extend(with_data.iter().map(|own| own.path.clone()));
 
-        let data_bytes =
-            blocking(move || with_data.iter().map(OwnVolume::size_of_copy).sum::<io::Result<u64>>()).await?;
-        let needed = data_bytes + DISK_RESERVE_BYTES;
-        if data_bytes > 0 && DiskSpace::of(&self.paths.data)?.free < needed {
-            return Err(NotAdded::NoRoom(needed));
+        // The free space does not show a copy that has yet to be made, so there is one at a time.
+        let state = self.node.state().borrow();
+        if !with_data.is_empty() && is_copy_pending(&self.shared.lock(), &state, self.node.id(), service) {
+            return Err(NotAdded::Queued);
         }
+
+        let data_folder = self.paths.data.clone();
+        let data_bytes = blocking(move || measure(&with_data, &data_folder)).await?;
 
         // The data gets as much room again to grow in, in whole GiB.
         let size_min_bytes = (2 * data_bytes).next_multiple_of(1 << 30);
         let command = Command::AddUnnamedFolders { service: service.clone(), folders, size_min_bytes };
-        propose_command(&self.node, command).await.map(drop).map_err(|e| NotAdded::NotRecorded(e.text))
+        propose_command(&self.node, command).await.map(drop).map_err(NotAdded::NotRecorded)
     }
 }
 
@@ -157,7 +203,11 @@ impl Worker for UnnamedVolumeAdder {
             }
             match containers.add_unnamed_folders(&service, BTreeSet::new(), with_data).await {
                 Ok(()) => {}
-                Err(NotAdded::Busy | NotAdded::NotRecorded(_)) => self.is_waiting = true,
+                Err(NotAdded::Busy | NotAdded::Queued) => self.is_waiting = true,
+                Err(e @ NotAdded::NotRecorded(_)) => {
+                    info!(%service, "{e}");
+                    self.is_waiting = true;
+                }
                 Err(e) => warn!(%service, "{e}"),
             }
         }
@@ -186,9 +236,67 @@ pub(crate) fn problems(observed: &Observed, state: &State) -> Vec<Problem> {
             "{service} keeps data in {}, which is in no volume and no backup yet",
             folders.join(", ")
         );
-        let hint = "the home gives it a volume as soon as no update or restore is under way, and its radiator's disk \
-                    has room for a copy of that data";
+        let hint = "the home gives it a volume as soon as no update, restore or other such copy is under way, and its \
+                    radiator's disk has room for a copy of that data";
         Problem::new(ProblemCode::FilesKept, text).about(&service).advise(". ", hint).without_command()
     };
     running_without_volume(observed, state).into_iter().map(problem).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::observed::ObservedContainer;
+    use std::fs::{self, File};
+    use thermidor_model::testing::{declare, done, mail, plain_service, serving_home};
+    use thermidor_services::docker::ContainerStatus;
+
+    #[test]
+    fn data_on_another_file_system_needs_room_for_two_copies() {
+        let data_folder = tempfile::tempdir().unwrap();
+        let elsewhere = tempfile::tempdir_in("/dev/shm").unwrap();
+        let size = DiskSpace::of(data_folder.path()).unwrap().free * 6 / 10;
+        let measure_in = |folder: &Path| {
+            let source = folder.join("volume");
+            fs::create_dir(&source).unwrap();
+            File::create(source.join("rows")).unwrap().set_len(size).unwrap();
+            measure(&[OwnVolume { source, path: "/db".into() }], data_folder.path())
+        };
+
+        assert!(measure_in(data_folder.path()).unwrap() >= size);
+        assert!(matches!(measure_in(elsewhere.path()), Err(NotAdded::NoRoom(needed)) if needed > 2 * size));
+    }
+
+    #[test]
+    fn a_copy_is_pending_until_the_service_has_started_with_its_new_volume() {
+        let mut state = serving_home(3, 1);
+        let mut spec = state.spec().unwrap().clone();
+        let volumes = spec.services[&mail()].volumes.clone();
+        spec.services.insert(mail(), ServiceSpec { volumes, ..plain_service() });
+        let command = declare(&state, spec);
+        done(&mut state, command);
+
+        let is_pending = |state: &State, is_current: bool, started_at: Option<&str>| {
+            let started_at = started_at.map(String::from);
+            let status = ContainerStatus { started_at, ..ContainerStatus::new(mail(), "1".into()) };
+            let mut observed = Observed::default();
+            observed.assume_containers(
+                [(mail(), ObservedContainer { status, is_current, awaits_image: false })].into(),
+            );
+            is_copy_pending(&observed, state, 1, &"other".parse().unwrap())
+        };
+        assert!(!is_pending(&state, false, Some("08:00")));
+
+        let folders = ["/db".to_owned()].into();
+        done(&mut state, Command::AddUnnamedFolders { service: mail(), folders, size_min_bytes: 0 });
+        assert!(is_pending(&state, true, Some("08:00")), "the listing is older than the volume");
+
+        // The volume gets its first replica, and is attached.
+        let volume = state.volumes.get_mut("mail-unnamed").unwrap();
+        volume.set_version = 1;
+        volume.epoch = 1;
+        assert!(is_pending(&state, false, Some("08:00")));
+        assert!(is_pending(&state, true, None));
+        assert!(!is_pending(&state, true, Some("08:01")));
+    }
 }
