@@ -196,8 +196,7 @@ impl Demo {
 }
 
 /// The lines that replace mail's `volumes:` line to turn its backups on.
-const VOLUMES_AND_BACKUP: &str =
-    "    volumes: [ \"mail:/srv/mail\" ]\n    backup: { every: 1m, to: [alpes, plaine], drill: never }\n";
+const VOLUMES_AND_BACKUP: &str = "    volumes: [ \"mail:/srv/mail\" ]\n    backup: { every: 1m, retry: 20s, to: [alpes, plaine], drill: never }\n";
 
 fn friends_yaml(friend: &str, radiator: &str, address: &str) -> String {
     format!(
