@@ -168,8 +168,8 @@ mod tests {
         assert_eq!([&paths.data, &paths.run].map(|dir| dir.metadata().unwrap().mode() & 0o777), [0o700; 2]);
 
         make(&paths.run, 0o1777);
-        let why = paths.create().unwrap_err().to_string();
-        assert!(why.contains(&format!("other users can write to {}", paths.run.display())), "{why}");
+        let reason = paths.create().unwrap_err().to_string();
+        assert!(reason.contains(&format!("other users can write to {}", paths.run.display())), "{reason}");
         assert_eq!(paths.run.metadata().unwrap().mode() & 0o7777, 0o1777);
     }
 

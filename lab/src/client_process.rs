@@ -47,7 +47,7 @@ impl ClientProcess {
         let output = child.wait_with_output().map_err(start_error)?;
         if !output.status.success() {
             let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-            return Err(LabError::Failed { command: self.line.clone(), status: output.status, said: stderr });
+            return Err(LabError::Failed { command: self.line.clone(), status: output.status, stderr });
         }
         serde_json::from_slice(&output.stdout).map_err(|e| start_error(e.into()))
     }

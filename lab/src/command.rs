@@ -16,12 +16,12 @@ pub enum LabError {
         #[source]
         source: io::Error,
     },
-    #[error("`{command}` failed ({status}): {said}")]
+    #[error("`{command}` failed ({status}): {stderr}")]
     Failed {
         command: String,
         status: ExitStatus,
         /// What the command printed on standard error, or else on standard output.
-        said: String,
+        stderr: String,
     },
     #[error("can't {what} {}", path.display())]
     File {
@@ -71,7 +71,7 @@ pub fn output(command: &mut Command) -> Result<String, LabError> {
 
     let stream = if output.stderr.is_empty() { &output.stdout } else { &output.stderr };
     let message = String::from_utf8_lossy(stream).trim().to_owned();
-    Err(LabError::Failed { command: line(command), status: output.status, said: message })
+    Err(LabError::Failed { command: line(command), status: output.status, stderr: message })
 }
 
 /// Runs a command and returns its output and exit code.

@@ -56,7 +56,8 @@ pub struct Status {
 pub struct TieBreaker {
     pub armed: bool,
     /// Why the tie-breaker is not armed.
-    pub why: Option<String>,
+    #[serde(rename = "why")]
+    pub reason: Option<String>,
 }
 
 #[derive(Debug, Clone, Deserialize)]

@@ -85,7 +85,7 @@ impl Machine {
                 return Err(LabError::Failed {
                     command: "unshare".into(),
                     status,
-                    said: "creating namespaces needs root".into(),
+                    stderr: "creating namespaces needs root".into(),
                 });
             }
             Ok(fs::read_to_string(&comm).is_ok_and(|c| c.trim() == "sleep").then_some(()))

@@ -135,7 +135,11 @@ fn start_reaper(name: &str, argv: &[String]) -> Result<Child, LabError> {
     }
 
     let status = child.wait().map_err(|source| LabError::Start { command: line(&command), source })?;
-    Err(LabError::Failed { command: line(&command), status, said: "the reaper did not print `ready`".into() })
+    Err(LabError::Failed {
+        command: line(&command),
+        status,
+        stderr: "the reaper did not print `ready`".into(),
+    })
 }
 
 /// The reaper: waits until its standard input closes, which happens when the process that owns the lab ends for any

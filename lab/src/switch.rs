@@ -164,7 +164,7 @@ impl Switch {
             return Ok(());
         }
         let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-        Err(LabError::Failed { command: command_line, status: output.status, said: stderr })
+        Err(LabError::Failed { command: command_line, status: output.status, stderr })
     }
 
     fn on_hub(&self, script: &str) -> Result<(), LabError> {

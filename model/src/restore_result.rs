@@ -16,7 +16,8 @@ pub enum Remark {
     PlaceAway(Absence),
     FolderSkipped {
         folder: String,
-        why: Skipped,
+        #[serde(rename = "why")]
+        reason: Skipped,
     },
     /// The service runs the backup's image, which its files no longer name.
     OlderImage {

@@ -114,8 +114,8 @@ impl HomeSpec {
         if is_unchanged && state.friends.contains_key(name) {
             return None;
         }
-        let why = state.not_lending_reason(name)?;
-        Some(DeclarationRefusal::TieBreakerWithoutVault { name: name.clone(), why })
+        let reason = state.not_lending_reason(name)?;
+        Some(DeclarationRefusal::TieBreakerWithoutVault { name: name.clone(), reason })
     }
 }
 

@@ -23,7 +23,8 @@ impl VaultJob<'_> {
         let mut store = ChallengeStore::read(&self.challenges).map_err(store_error)?;
         let mut client = self.vault_client().await?;
 
-        let has_doubtful_packs = record.challenges.as_ref().is_some_and(|asked| !asked.doubtful.is_empty());
+        let has_doubtful_packs =
+            record.challenges.as_ref().is_some_and(|challenges| !challenges.doubtful.is_empty());
         if store.head() != mark.number || has_doubtful_packs {
             // Another radiator has signed a head since, and may have had packs deleted.
             let known = self.last_head(&mut client, &folder, record).await?;
@@ -53,12 +54,12 @@ impl VaultJob<'_> {
         }
         self.ignore_deleted(&folder, record, &mut wrong).await;
 
-        let asked = record.challenges.get_or_insert_default();
-        asked.ranges += kept + wrong.len() as u64;
-        asked.kept += kept;
+        let challenges = record.challenges.get_or_insert_default();
+        challenges.ranges += kept + wrong.len() as u64;
+        challenges.kept += kept;
         for (name, _) in &wrong {
-            if asked.doubtful.len() < DOUBTFUL_PACKS_MAX {
-                asked.doubtful.insert(name.to_string());
+            if challenges.doubtful.len() < DOUBTFUL_PACKS_MAX {
+                challenges.doubtful.insert(name.to_string());
             }
         }
 
@@ -71,7 +72,7 @@ impl VaultJob<'_> {
             return Err(e.into());
         }
 
-        asked.at = now;
+        challenges.at = now;
         self.ensure_none_missing(findings)
     }
 
@@ -109,15 +110,15 @@ impl VaultJob<'_> {
         record: &mut BackupRecord,
         head: &Head,
     ) -> Result<(), JobError> {
-        let Some(asked) = &mut record.challenges else { return Ok(()) };
+        let Some(challenges) = &mut record.challenges else { return Ok(()) };
         let packs = head.names(BlobKind::Data);
-        asked.doubtful.retain(|text| BlobName::parse(text).is_some_and(|name| packs.contains(&name)));
+        challenges.doubtful.retain(|text| BlobName::parse(text).is_some_and(|name| packs.contains(&name)));
 
-        while let Some(name) = asked.doubtful.first().and_then(|text| BlobName::parse(text)) {
+        while let Some(name) = challenges.doubtful.first().and_then(|text| BlobName::parse(text)) {
             let finding = match client.is_blob_intact(folder, BlobKind::Data, name).await {
                 Ok(true) => {
                     tracing::info!(vault = %self.vault, %name, "a doubtful pack is intact");
-                    asked.doubtful.remove(&name.to_string());
+                    challenges.doubtful.remove(&name.to_string());
                     continue;
                 }
                 Ok(false) => Finding::Changed(name),

@@ -61,8 +61,8 @@ impl VaultJob<'_> {
 
         // No index names a damaged pack any more.
         self.update_challenge_store(|store| store.forget(&damaged));
-        if let Some(asked) = &mut record.challenges {
-            asked.doubtful.clear();
+        if let Some(challenges) = &mut record.challenges {
+            challenges.doubtful.clear();
         }
         self.make(files, FilesRead::All, record, now).await?;
 
@@ -87,7 +87,10 @@ impl VaultJob<'_> {
         let mut client = self.vault_client().await?;
         let folder = self.folder()?;
         let is_doubtful = |name: BlobName| {
-            record.challenges.as_ref().is_some_and(|asked| asked.doubtful.contains(&name.to_string()))
+            record
+                .challenges
+                .as_ref()
+                .is_some_and(|challenges| challenges.doubtful.contains(&name.to_string()))
         };
 
         let mut damaged = Vec::new();

@@ -257,7 +257,7 @@ fn due_check(
     }
 
     if record.head.is_some() {
-        let last_check = record.challenges.as_ref().and_then(|asked| plausible_time(asked.at, now));
+        let last_check = record.challenges.as_ref().and_then(|challenges| plausible_time(challenges.at, now));
         let due = last_check.map_or(0, |at| at.saturating_add(SPOT_CHECK_INTERVAL));
         if due <= now {
             let reason =

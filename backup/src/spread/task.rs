@@ -157,10 +157,10 @@ impl SpreadServer {
         let mut record = previous.clone();
         // Enough friends answer again.
         record.failure.take_if(|failure| failure.ends == FailureEnds::ByItself);
-        let asked = record.challenges.get_or_insert_default();
-        asked.at = now();
-        asked.ranges += ranges;
-        asked.kept += kept;
+        let challenges = record.challenges.get_or_insert_default();
+        challenges.at = now();
+        challenges.ranges += ranges;
+        challenges.kept += kept;
 
         self.with_findings(record, now()).await
     }

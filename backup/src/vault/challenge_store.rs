@@ -149,12 +149,12 @@ mod tests {
         let path = dir.path().join("challenges").join("mail-alice.json");
         let mut store = full(100);
 
-        let mut asked = BTreeSet::new();
+        let mut challenged = BTreeSet::new();
         while !store.is_empty() {
             let taken = store.take(&mut rand::rng());
             assert!((1..=BATCH_MAX).contains(&taken.len()));
             for challenge in taken {
-                assert!(asked.insert(challenge.question.name), "a challenge was taken twice");
+                assert!(challenged.insert(challenge.question.name), "a challenge was taken twice");
             }
 
             store.write(&path).unwrap();
@@ -162,7 +162,7 @@ mod tests {
             store = ChallengeStore::read(&path).unwrap();
         }
 
-        assert_eq!(asked.len(), 100);
+        assert_eq!(challenged.len(), 100);
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
     }
 

@@ -21,7 +21,8 @@ pub struct FailedConnection {
     /// When the attempt began, in Unix milliseconds.
     pub began_ms: i64,
     pub waited_ms: i64,
-    pub why: String,
+    #[serde(rename = "why")]
+    pub reason: String,
 }
 
 /// The results of all connections.
@@ -82,7 +83,7 @@ impl ConnectReport {
                         to: outcome.to,
                         began_ms: outcome.began_ms,
                         waited_ms: outcome.waited.as_millis() as i64,
-                        why: text.clone(),
+                        reason: text.clone(),
                     });
                 }
             }

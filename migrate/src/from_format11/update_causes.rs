@@ -5,8 +5,9 @@ use serde_json::{Value, json};
 
 pub(super) fn quote_sentences(state: &mut Value) {
     for path in ["updates/*/why", "updates/*/undo/earlier/why"] {
-        for why in find(state, path) {
-            *why = if *why == "" { json!([]) } else { json!([{ "Failed": { "error": why.take() } }]) };
+        for reason in find(state, path) {
+            *reason =
+                if *reason == "" { json!([]) } else { json!([{ "Failed": { "error": reason.take() } }]) };
         }
     }
 }

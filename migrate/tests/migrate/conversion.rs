@@ -95,10 +95,10 @@ fn only_the_outcomes_of_commands_that_have_acted_are_kept() {
 
 #[test]
 fn a_failure_says_whether_the_quota_is_used_up() {
-    for (why, quota_used) in
+    for (reason, quota_used) in
         [("alpes has no room left for this home", json!(true)), ("no answer", json!(null))]
     {
-        let failure = json!({"at": 2, "since": 1, "count": 2, "passes": "by_a_person", "why": why});
+        let failure = json!({"at": 2, "since": 1, "count": 2, "passes": "by_a_person", "why": reason});
         let holder = json!({"number": 0, "is_former": false, "lacks": 0, "damaged": [], "is_away": false, "trouble": failure});
         let record = json!({
             "failure": failure,
@@ -111,7 +111,7 @@ fn a_failure_says_whether_the_quota_is_used_up() {
         let state = converted_json(&old);
         for place in ["failure", "drill/failure", "spread/holders/jura/trouble"] {
             let failure = state.pointer(&format!("/backups/0/1/alpes/{place}")).unwrap();
-            assert_eq!(failure["quota_used"], quota_used, "{place}: {why}");
+            assert_eq!(failure["quota_used"], quota_used, "{place}: {reason}");
         }
     }
 }

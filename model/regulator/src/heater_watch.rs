@@ -39,8 +39,9 @@ pub enum HeaterNotice {
 struct LastKnown {
     heard_ms: Option<i64>,
     off_ms: Option<i64>,
-    told: Option<(i64, HeaterNotice)>,
-    /// Whether a warning has been sent without the home, which then sends no all-clear for it. It belongs to `told`.
+    #[serde(rename = "told")]
+    notified: Option<(i64, HeaterNotice)>,
+    /// Whether a warning has been sent without the home, which then sends no all-clear for it. It belongs to `notified`.
     was_warned_directly: bool,
 }
 
@@ -49,7 +50,7 @@ impl LastKnown {
         Self {
             heard_ms: self.heard_ms.map(|ms| ms.saturating_add(by_ms)),
             off_ms: self.off_ms.map(|ms| ms.saturating_add(by_ms)),
-            told: self.told.map(|(ms, notice)| (ms.saturating_add(by_ms), notice)),
+            notified: self.notified.map(|(ms, notice)| (ms.saturating_add(by_ms), notice)),
             ..self
         }
     }
@@ -57,8 +58,8 @@ impl LastKnown {
     fn merge(&mut self, other: Self) {
         self.heard_ms = self.heard_ms.max(other.heard_ms);
         self.off_ms = self.off_ms.max(other.off_ms);
-        if other.told.map(|(ms, _)| ms) > self.told.map(|(ms, _)| ms) {
-            self.told = other.told;
+        if other.notified.map(|(ms, _)| ms) > self.notified.map(|(ms, _)| ms) {
+            self.notified = other.notified;
             self.was_warned_directly = other.was_warned_directly;
         }
     }
@@ -69,7 +70,7 @@ impl LastKnown {
 
     /// Returns the last notice, if the radiator has not been heard since.
     fn standing_notice(&self) -> Option<HeaterNotice> {
-        self.told.filter(|(ms, _)| Some(*ms) > self.heard_ms).map(|(_, notice)| notice)
+        self.notified.filter(|(ms, _)| Some(*ms) > self.heard_ms).map(|(_, notice)| notice)
     }
 }
 
@@ -182,7 +183,7 @@ impl HeaterWatch {
             notice != HeaterNotice::Back && (is_direct || self.seen(radiator).was_warned_directly);
         self.record(
             radiator,
-            LastKnown { told: Some((due_ms, notice)), was_warned_directly, ..LastKnown::default() },
+            LastKnown { notified: Some((due_ms, notice)), was_warned_directly, ..LastKnown::default() },
         );
     }
 
@@ -232,7 +233,7 @@ impl HeaterWatch {
             let due = if self.is_silent_for(state, id, delay_ms) {
                 Some(notice).filter(|notice| seen.standing_notice() != Some(*notice))
             } else {
-                let was_missed = seen.told.is_some_and(|(_, told)| told != HeaterNotice::Back);
+                let was_missed = seen.notified.is_some_and(|(_, notified)| notified != HeaterNotice::Back);
                 (was_missed && seen.standing_notice().is_none()).then_some(HeaterNotice::Back)
             };
 
@@ -282,7 +283,8 @@ fn message(
     let is_expected = state.is_powered_off(radiator);
 
     if notice == HeaterNotice::Back {
-        let was_warned = seen.told.is_some_and(|(_, told)| told == HeaterNotice::MayBeOn || !is_expected);
+        let was_warned =
+            seen.notified.is_some_and(|(_, notified)| notified == HeaterNotice::MayBeOn || !is_expected);
         // The home has an all-clear of its own for a radiator that it has reported as missing.
         let missing =
             ProblemId::new(ProblemCode::RadiatorUnreachable, ProblemSubject::Radiator { name: name.clone() });

@@ -4,7 +4,7 @@ use super::{Applied, no_member, refuse};
 use crate::command::Outcome;
 use crate::event::{LaterWrites, MemberEvent};
 use crate::name::{HomeName, NodeId, RadiatorName, UnixMs, VolumeName};
-use crate::refusal::{MemberRefusal, Refusal, SoleCopies, WhySole};
+use crate::refusal::{MemberRefusal, Refusal, SoleCopies, SoleCopyReason};
 use crate::state::{Invitation, Member, Off, Phase, Role, State, TOKENS_MAX, Volume};
 use crate::timing::Timing;
 use std::net::SocketAddr;
@@ -86,13 +86,13 @@ impl State {
         let (first, volume) = *alone.first()?;
         let is_declared = self.spec().is_some_and(|spec| spec.volumes.contains_key(first));
         let because = if !is_declared {
-            WhySole::Undeclared
+            SoleCopyReason::Undeclared
         } else if volume.driver.is_folder() {
-            WhySole::NotReplicated
+            SoleCopyReason::NotReplicated
         } else if volume.replicas_wanted < 2 {
-            WhySole::OneReplica
+            SoleCopyReason::OneReplica
         } else {
-            WhySole::OthersBehind
+            SoleCopyReason::OthersBehind
         };
         let volumes = alone.iter().map(|&(name, _)| name.clone()).collect();
         Some(SoleCopies { volumes, first: first.clone(), because })

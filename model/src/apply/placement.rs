@@ -87,12 +87,12 @@ impl State {
         epoch_was: u64,
         to: NodeId,
         sets: &BTreeMap<VolumeName, u64>,
-        why: ActivationReason,
+        cause: ActivationReason,
         reason: &StartReason,
     ) -> Applied {
         let present = self.service_at(service, epoch_was)?;
         self.check_radiator(to)?;
-        match (why, present.active) {
+        match (cause, present.active) {
             (ActivationReason::Failover | ActivationReason::Unfit, _) | (_, None) => {}
             (ActivationReason::Again, Some(active)) if active == to => {}
             (_, Some(active)) => {
@@ -107,7 +107,7 @@ impl State {
         }
         self.check_volumes_for_activation(service, to, sets)?;
 
-        let event = match (why, present.active) {
+        let event = match (cause, present.active) {
             (ActivationReason::Failover, Some(from)) => ServiceEvent::FailedOver {
                 service: service.clone(),
                 from: self.name_of(from),
@@ -120,7 +120,7 @@ impl State {
             },
         };
 
-        let lost = present.active.filter(|lost| why == ActivationReason::Failover && *lost != to);
+        let lost = present.active.filter(|lost| cause == ActivationReason::Failover && *lost != to);
         self.attach_volumes(service, to);
         if let Some(lost) = lost {
             self.leave_sets(at, service, lost)?;
@@ -137,7 +137,7 @@ impl State {
             // Times from a clock that was far ahead are forgotten too. They would keep moves for heat from being counted.
             s.avoid.retain(|_, until| at < *until && *until <= at + DAY_MS);
             s.moved_ms.retain(|moved| at < moved + DAY_MS && *moved <= at + DAY_MS);
-            if why == ActivationReason::Heat && s.moved_ms.len() < MOVES_MAX {
+            if cause == ActivationReason::Heat && s.moved_ms.len() < MOVES_MAX {
                 s.moved_ms.push(at);
             }
         }
@@ -207,12 +207,12 @@ impl State {
             || self.has_pending_volume_change(service)
             || present.avoid.contains_key(&from)
             || self.members.get(&from).is_some_and(|m| m.off.is_some());
-        let why = if is_forced { ActivationReason::Planned } else { ActivationReason::Heat };
+        let cause = if is_forced { ActivationReason::Planned } else { ActivationReason::Heat };
 
         if let Some(s) = self.services.get_mut(service) {
             s.phase = Phase::Stop { next };
             // A stop without a next radiator is no move, so it does not keep other services from moving.
-            s.moving = next.map(|to| Moving { from, to: Some(to), reason: why });
+            s.moving = next.map(|to| Moving { from, to: Some(to), reason: cause });
         }
         let stopping = ServiceEvent::Stopping {
             service: service.clone(),

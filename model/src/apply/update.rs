@@ -215,12 +215,14 @@ fn advance(mut update: Update, at: UnixMs, epoch: u64, result: &StageResult) -> 
     update.stage = match (update.stage, result) {
         (UpdateStage::Cleaning(end) | UpdateStage::Over(end), _) => UpdateStage::Over(end),
         // An update that keeps its data loses nothing by going back, however late.
-        (UpdateStage::Trying, StageResult::Failed(why) | StageResult::Unjudged(why)) if update.keeps_data => {
-            update.causes.clone_from(why);
+        (UpdateStage::Trying, StageResult::Failed(reason) | StageResult::Unjudged(reason))
+            if update.keeps_data =>
+        {
+            update.causes.clone_from(reason);
             UpdateStage::Cleaning(UpdateEnd::WentBack)
         }
-        (UpdateStage::Trying, StageResult::Failed(why)) => {
-            update.causes.clone_from(why);
+        (UpdateStage::Trying, StageResult::Failed(reason)) => {
+            update.causes.clone_from(reason);
             if update.snapshot.is_none() {
                 return give_up(update, UpdateCause::NoSnapshot);
             }
@@ -233,10 +235,12 @@ fn advance(mut update: Update, at: UnixMs, epoch: u64, result: &StageResult) -> 
             }
             UpdateStage::Copying
         }
-        (_, StageResult::SnapshotLost(why)) => {
-            return give_up(Update { snapshot: None, ..update }, why.clone());
+        (_, StageResult::SnapshotLost(reason)) => {
+            return give_up(Update { snapshot: None, ..update }, reason.clone());
         }
-        (_, StageResult::Failed(why) | StageResult::Unjudged(why)) => return give_up(update, why.clone()),
+        (_, StageResult::Failed(reason) | StageResult::Unjudged(reason)) => {
+            return give_up(update, reason.clone());
+        }
         (UpdateStage::Fetching, _) => UpdateStage::Stopping,
         (UpdateStage::Stopping, StageResult::Snapshots(holders)) => {
             update.snapshot = Some(UpdateSnapshot { epoch, holders: holders.clone() });

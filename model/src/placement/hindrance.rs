@@ -17,10 +17,11 @@ pub enum Hindrance {
     #[display("it is shutting down")]
     ShuttingDown,
     /// The service could run there, but would have to leave again.
-    #[display("{radiator} {why}")]
+    #[display("{radiator} {reason}")]
     Unwelcome {
         radiator: String,
-        why: Unwelcome,
+        #[serde(rename = "why")]
+        reason: Unwelcome,
     },
     /// The radiator lacks a device or a path.
     #[display("{error}")]

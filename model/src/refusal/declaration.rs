@@ -64,7 +64,8 @@ pub enum DeclarationRefusal {
     },
     TieBreakerWithoutVault {
         name: HomeName,
-        why: NotLending,
+        #[serde(rename = "why")]
+        reason: NotLending,
     },
     ForeignSecret,
     BadSecretName,
@@ -159,8 +160,8 @@ impl DeclarationRefusal {
                 "`tie_breaker`: {name} is an SFTP server, which may forget a write in a power cut, and both \
                  radiators would then take over: name a friend, a rest-server, a bucket, or an NFS or SMB share"
             )),
-            Self::TieBreakerWithoutVault { name, why } => {
-                let (text, hint) = why.explain(name);
+            Self::TieBreakerWithoutVault { name, reason } => {
+                let (text, hint) = reason.explain(name);
                 refused(format!("`tie_breaker`: {text}")).advise(": ", hint)
             }
 

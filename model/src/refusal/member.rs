@@ -131,11 +131,11 @@ pub struct SoleCopies {
     pub volumes: Vec<VolumeName>,
     /// The volume that the hint is about.
     pub first: VolumeName,
-    pub because: WhySole,
+    pub because: SoleCopyReason,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum WhySole {
+pub enum SoleCopyReason {
     Undeclared,
     NotReplicated,
     OneReplica,
@@ -150,17 +150,17 @@ impl SoleCopies {
     fn hint(&self) -> String {
         let name = &self.first;
         match self.because {
-            WhySole::Undeclared => {
+            SoleCopyReason::Undeclared => {
                 format!("declare {name} again, or delete it with `thermidor volume rm {name}`")
             }
-            WhySole::NotReplicated => format!(
+            SoleCopyReason::NotReplicated => format!(
                 "{name} is not replicated, so save its data with `thermidor export`, remove it from home.yaml, and run \
                  `thermidor volume rm {name}`"
             ),
-            WhySole::OneReplica => format!(
+            SoleCopyReason::OneReplica => format!(
                 "give {name} `replicas: 2`, and wait until another radiator is in sync (`thermidor volume ls`)"
             ),
-            WhySole::OthersBehind => {
+            SoleCopyReason::OthersBehind => {
                 "wait until another radiator is in sync (`thermidor volume ls`)".to_owned()
             }
         }

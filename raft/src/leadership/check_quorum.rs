@@ -178,9 +178,9 @@ async fn watch(
 }
 
 /// Silences the leader for a reason, or lets it send.
-fn set_silenced(silenced: &Silenced, why: Option<&str>) {
-    match (silenced.0.swap(why.is_some(), Relaxed), why) {
-        (false, Some(why)) => tracing::info!("{why}: it stops sending, so that they can elect another"),
+fn set_silenced(silenced: &Silenced, reason: Option<&str>) {
+    match (silenced.0.swap(reason.is_some(), Relaxed), reason) {
+        (false, Some(reason)) => tracing::info!("{reason}: it stops sending, so that they can elect another"),
         (true, None) => tracing::info!("this leader sends again"),
         _ => {}
     }

@@ -160,8 +160,8 @@ pub(crate) async fn bootstrap_if_new(node: &Node) -> Result<(), StartError> {
     };
     let deadline = Instant::now() + FOUNDING_TIMEOUT;
     // A refusal means that an earlier start founded the home and could not remove the file.
-    if let Outcome::Refused(why) = node.propose(command, deadline).await.map_err(|e| raft_error(&e))? {
-        tracing::debug!(%why, "the home was founded before");
+    if let Outcome::Refused(reason) = node.propose(command, deadline).await.map_err(|e| raft_error(&e))? {
+        tracing::debug!(%reason, "the home was founded before");
     }
     node.pin_key(deadline).await.map_err(|e| raft_error(&e))?;
 

@@ -419,10 +419,10 @@ async fn reconnect_on_demand(
                 sender.send_replace(LinkState::Down("the connection closed".into()));
                 sleep_until(begun + DIAL_BACKOFF.first).await;
             }
-            Err(why) => {
-                tracing::debug!(member = dial.target, lane = ?dial.lane, why, "can't connect to a member");
+            Err(reason) => {
+                tracing::debug!(member = dial.target, lane = ?dial.lane, reason, "can't connect to a member");
                 failures.record(Instant::now());
-                sender.send_replace(LinkState::Down(why));
+                sender.send_replace(LinkState::Down(reason));
                 sleep_until(begun + delay).await;
                 round += 1;
                 delay = DIAL_BACKOFF.after(delay);
@@ -468,8 +468,8 @@ fn start_tasks(stream: TlsStream<MonitoredStream<TcpStream>>, dial: &Dial) -> Ar
     tokio::spawn(async move {
         let reading =
             read_responses(read, &pending, &queue, &silence, &flow, lane.silence_timeout(), &refused_at);
-        if let Some(why) = reader_closed.run_until_cancelled(reading).await {
-            tracing::debug!(member = target, ?lane, why, "a connection ended");
+        if let Some(reason) = reader_closed.run_until_cancelled(reading).await {
+            tracing::debug!(member = target, ?lane, reason, "a connection ended");
         }
         reader_closed.cancel();
         // Dropping the senders returns an error to every waiting caller.

@@ -74,8 +74,8 @@ pub(crate) async fn serve(listener: TcpListener, node: Node) {
                 let limits = limits.clone();
                 let serving = node.clone();
                 node.spawn(async move {
-                    if let Err(why) = accept_connection(stream, acceptor, serving, &limits).await {
-                        tracing::debug!(%from, why, "a connection was closed");
+                    if let Err(reason) = accept_connection(stream, acceptor, serving, &limits).await {
+                        tracing::debug!(%from, reason, "a connection was closed");
                     }
                 });
             }
@@ -155,8 +155,8 @@ async fn serve_requests(
     tokio::select! {
         written = write_frames(write, outgoing) => written.map_err(|e| e.to_string()),
         read = read_requests(frames, node, asker.clone(), responses) => {
-            if let Err(why) = &read {
-                tracing::warn!(%from, ?asker, why, "closed a connection after invalid input");
+            if let Err(reason) = &read {
+                tracing::warn!(%from, ?asker, reason, "closed a connection after invalid input");
             }
             read
         }

@@ -212,9 +212,9 @@ async fn share_with(
                 tracing::debug!(node, ?ended, "the link for sharing clients has ended");
                 delay = BACKOFF.first;
             }
-            Err(why) => {
-                tracing::debug!(%why, "can't open a link for sharing clients");
-                let is_away = matches!(why, ConnectError::Unreached { .. } | ConnectError::Silent { .. });
+            Err(reason) => {
+                tracing::debug!(%reason, "can't open a link for sharing clients");
+                let is_away = matches!(reason, ConnectError::Unreached { .. } | ConnectError::Silent { .. });
                 delay = if is_away { BACKOFF.first } else { BACKOFF.after(delay) };
             }
         }

@@ -249,10 +249,10 @@ pub(super) async fn park(
 
         let Some(refused) = refused else { continue };
         if remaining.is_zero() {
-            tracing::info!(%from, published, why = %refused, "closed a parked connection: the service did not come back in time");
+            tracing::info!(%from, published, reason = %refused, "closed a parked connection: the service did not come back in time");
             return ParkEnd::TimedOut;
         }
-        tracing::debug!(%from, published, why = %refused, attempt, "parked");
+        tracing::debug!(%from, published, reason = %refused, attempt, "parked");
 
         // Only one of the connections parked at this port keeps trying; the others follow once it gets through.
         match &turn {

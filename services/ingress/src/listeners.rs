@@ -135,9 +135,9 @@ impl Listeners {
                         if refusals > HOLDERS_MAX {
                             return e.to_string();
                         }
-                        let why = describe_failure(*port, &e);
-                        tracing::warn!(address = %port.address(), why, "can't listen on this address; trying again");
-                        why
+                        let reason = describe_failure(*port, &e);
+                        tracing::warn!(address = %port.address(), reason, "can't listen on this address; trying again");
+                        reason
                     });
                 }
             }

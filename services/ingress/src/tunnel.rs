@@ -160,9 +160,9 @@ async fn serve_tunnel(shared: &Shared, mut tls: server::TlsStream<TcpStream>, op
         Ok((upstream, session)) => {
             (encode_response(ACCEPTED, session.lease().epoch), Some((upstream, session)))
         }
-        Err(why) => {
-            tracing::debug!(service = %opening.service, %why, "refused a tunnel");
-            let verdict = if matches!(why, ConnectError::Paused) { PAUSED } else { REFUSED };
+        Err(reason) => {
+            tracing::debug!(service = %opening.service, %reason, "refused a tunnel");
+            let verdict = if matches!(reason, ConnectError::Paused) { PAUSED } else { REFUSED };
             (encode_response(verdict, 0), None)
         }
     };

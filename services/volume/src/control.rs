@@ -265,8 +265,8 @@ pub enum ControlError {
     Silent(VolumeName),
     #[error("the connection to the volume process of {volume} broke")]
     Broken { volume: VolumeName, source: io::Error },
-    #[error("volume {volume}: {why}")]
-    Refused { volume: VolumeName, why: Refused },
+    #[error("volume {volume}: {reason}")]
+    Refused { volume: VolumeName, reason: Refused },
 }
 
 /// The control socket of a volume's process.
@@ -485,7 +485,7 @@ impl VolumeControl {
         match tokio::time::timeout(timeout, exchange).await {
             Err(_) => Err(ControlError::Silent(volume.clone())),
             Ok(Err(e)) => Err(e),
-            Ok(Ok(Reply::Refused(why))) => Err(ControlError::Refused { volume: volume.clone(), why }),
+            Ok(Ok(Reply::Refused(reason))) => Err(ControlError::Refused { volume: volume.clone(), reason }),
             Ok(Ok(reply)) => Ok(reply),
         }
     }

@@ -105,8 +105,8 @@ impl Process {
     /// and accepts no loss.
     pub(super) fn check_automatically(self: &Arc<Self>) {
         let was_checked = self.last_check.lock().is_some();
-        if !was_checked && let Err(why) = self.begin_image_check(CheckOptions::default()) {
-            tracing::debug!("the failed image is not checked: {why}");
+        if !was_checked && let Err(reason) = self.begin_image_check(CheckOptions::default()) {
+            tracing::debug!("the failed image is not checked: {reason}");
         }
     }
 

@@ -145,7 +145,7 @@ impl SecondaryHandle {
             announced: None,
             changes,
             stream: None,
-            told_of_snapshot: None,
+            notified_of_snapshot: None,
             last_logged: None,
             stopping: None,
         });
@@ -218,7 +218,7 @@ pub(super) struct SecondaryOwner {
     changes: Changes,
     stream: Option<StreamPosition>,
     /// The session whose primary knows that a durable snapshot is kept here.
-    told_of_snapshot: Option<u64>,
+    notified_of_snapshot: Option<u64>,
     /// Why the last session was refused; logged once, not at every attempt.
     last_logged: Option<SessionRefusal>,
     /// Since when the role is ending.
@@ -332,11 +332,11 @@ impl SecondaryOwner {
                     deliver(&owner_lock, event);
                 });
             }
-            SecondaryEffect::Close { session, reason: why } => {
-                if let Some(why) = why
-                    && self.last_logged.replace(why.clone()).as_ref() != Some(&why)
+            SecondaryEffect::Close { session, reason } => {
+                if let Some(reason) = reason
+                    && self.last_logged.replace(reason.clone()).as_ref() != Some(&reason)
                 {
-                    tracing::info!(session, %why, "refused a session of the active radiator");
+                    tracing::info!(session, %reason, "refused a session of the active radiator");
                 }
                 self.sessions.remove(&session);
                 self.payloads.retain(|_, (owner_session, _)| *owner_session != session);
@@ -351,9 +351,9 @@ impl SecondaryOwner {
     /// Tells the primary when it must not trim, and when it may again.
     fn report_snapshot(&mut self, session: u64) {
         let is_kept = self.disk.image().snapshots().has_durable_copy_on_write();
-        let told = is_kept.then_some(session);
-        if self.told_of_snapshot != told {
-            self.told_of_snapshot = told;
+        let notified = is_kept.then_some(session);
+        if self.notified_of_snapshot != notified {
+            self.notified_of_snapshot = notified;
             let frame = Frame::DurableSnapshot { is_kept };
             self.execute_all(vec![SecondaryEffect::Send { session, frame }], VecDeque::new());
         }

@@ -103,7 +103,7 @@ impl Process {
 
             match self.trim().await {
                 Ok(bytes) => tracing::info!(bytes, "trimmed the file system"),
-                Err(why) => tracing::warn!(%why, "can't trim the file system"),
+                Err(reason) => tracing::warn!(%reason, "can't trim the file system"),
             }
         }
     }

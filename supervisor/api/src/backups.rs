@@ -244,7 +244,7 @@ impl BackupLine {
         };
 
         let failure = record.failure.as_ref();
-        let asked = record.challenges.as_ref();
+        let challenges = record.challenges.as_ref();
         Self {
             subject: subject.into(),
             friend: friend.into(),
@@ -253,9 +253,9 @@ impl BackupLine {
             proved_ms: record.proven,
             drilled_ms: record.last_tested,
             drill: record.test_restore.as_ref().map(TestRestoreLine::from),
-            asked_ms: asked.map(|asked| asked.at),
-            asked_ranges: asked.map_or(0, |asked| asked.ranges),
-            kept_ranges: asked.map_or(0, |asked| asked.kept),
+            asked_ms: challenges.map(|challenges| challenges.at),
+            asked_ranges: challenges.map_or(0, |challenges| challenges.ranges),
+            kept_ranges: challenges.map_or(0, |challenges| challenges.kept),
             missing: Vec::new(),
             snapshot: record.snapshot.clone(),
             by,

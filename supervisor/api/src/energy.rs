@@ -72,7 +72,7 @@ impl EnergyReport {
 
         for RadiatorLedger { radiator, ledger } in ledgers {
             for (its_month, record) in
-                ledger.months.iter().filter(|(its, _)| month.is_none_or(|asked| asked == **its))
+                ledger.months.iter().filter(|(its, _)| month.is_none_or(|wanted| wanted == **its))
             {
                 classes += record.classes;
                 *radiators.entry(radiator.to_string()).or_default() += record.classes.total();

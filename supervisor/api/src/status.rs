@@ -486,7 +486,7 @@ fn volume_line(state: &State, leader: Option<&LeaderView>, name: &str, volume: &
                 Some(ReplicaState::Following) => ReplicaCondition::Following,
                 Some(ReplicaState::Resyncing) => ReplicaCondition::CatchingUp,
                 Some(ReplicaState::Waiting) => ReplicaCondition::Waiting,
-                Some(ReplicaState::Failed(why)) => ReplicaCondition::Failed(why.clone()),
+                Some(ReplicaState::Failed(reason)) => ReplicaCondition::Failed(reason.clone()),
             },
             behind_bytes: report.map_or(0, |r| r.behind_bytes),
             used_bytes: report.map_or(0, |r| r.used_bytes),

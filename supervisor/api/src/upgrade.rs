@@ -78,10 +78,20 @@ pub struct Installation {
 #[serde(rename_all = "kebab-case")]
 pub enum InstallationStage {
     Installing,
-    RollingBack { why: String },
+    RollingBack {
+        #[serde(rename = "why")]
+        reason: String,
+    },
     Done,
-    RolledBack { why: String },
-    Failed { why: String, rollback: String },
+    RolledBack {
+        #[serde(rename = "why")]
+        reason: String,
+    },
+    Failed {
+        #[serde(rename = "why")]
+        reason: String,
+        rollback: String,
+    },
 }
 
 /// A program, whatever its architecture is.
@@ -121,10 +131,12 @@ pub enum Phase {
     Done,
     /// The previous program runs again. The services are still to be started.
     Returning {
-        why: String,
+        #[serde(rename = "why")]
+        reason: String,
     },
     Failed {
-        why: String,
+        #[serde(rename = "why")]
+        reason: String,
     },
 }
 
@@ -195,7 +207,7 @@ impl Phase {
     /// Why the member has given this version up.
     pub fn failure(&self) -> Option<&str> {
         match self {
-            Self::Returning { why } | Self::Failed { why } => Some(why),
+            Self::Returning { reason } | Self::Failed { reason } => Some(reason),
             _ => None,
         }
     }
@@ -210,8 +222,8 @@ impl fmt::Display for Phase {
             Self::Trial => f.write_str("starts the new version"),
             Self::Starting => f.write_str("starts the services"),
             Self::Done => f.write_str("runs the new version"),
-            Self::Returning { why } => write!(f, "goes back to the previous version: {why}"),
-            Self::Failed { why } => write!(f, "keeps the previous version: {why}"),
+            Self::Returning { reason } => write!(f, "goes back to the previous version: {reason}"),
+            Self::Failed { reason } => write!(f, "keeps the previous version: {reason}"),
         }
     }
 }

@@ -44,15 +44,16 @@ pub(crate) fn is_stopping() -> bool {
         return false;
     }
     let mut systemctl = std::process::Command::new("systemctl");
-    let said = systemctl.arg("is-system-running").env_remove("NOTIFY_SOCKET").output();
-    said.inspect_err(|e| tracing::warn!("can't ask systemd whether the machine is shutting down: {e}"))
-        .is_ok_and(|said| said.stdout.trim_ascii() == b"stopping")
+    let output = systemctl.arg("is-system-running").env_remove("NOTIFY_SOCKET").output();
+    output
+        .inspect_err(|e| tracing::warn!("can't ask systemd whether the machine is shutting down: {e}"))
+        .is_ok_and(|output| output.stdout.trim_ascii() == b"stopping")
 }
 
 /// How often to report that this process is alive: three times within the watchdog's timeout.
 pub fn watchdog_interval() -> Duration {
-    let told = std::env::var("WATCHDOG_USEC").ok();
-    pause(told.as_deref())
+    let watchdog_us = std::env::var("WATCHDOG_USEC").ok();
+    pause(watchdog_us.as_deref())
 }
 
 fn pause(watchdog_us: Option<&str>) -> Duration {

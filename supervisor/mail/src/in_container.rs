@@ -132,8 +132,8 @@ pub(super) enum ToolError {
     UnknownService(Refusal),
     #[error("{0} is not running on any radiator")]
     NotRunning(ServiceName),
-    #[error("{radiator} runs it but does not answer: {why}")]
-    Silent { radiator: String, why: MemberError },
+    #[error("{radiator} runs it but does not answer: {reason}")]
+    Silent { radiator: String, reason: MemberError },
     #[error(transparent)]
     Failed(#[from] ToolFailure),
 }
@@ -172,7 +172,7 @@ pub(super) async fn run_in(
         return Ok(handle_tool_request(parts, request).await?);
     }
     let response = call(&parts.node, active, &request, CALL_TIMEOUT).await;
-    Ok(response.map_err(|why| ToolError::Silent { radiator: state.name_of(active), why })??)
+    Ok(response.map_err(|reason| ToolError::Silent { radiator: state.name_of(active), reason })??)
 }
 
 /// Runs a command on this radiator, for this member or another.

@@ -10,10 +10,10 @@ pub(crate) fn not_on_a_witness() -> CommandError {
 /// Converts the error of an order to a volume's process. The command has named the volume already.
 pub(crate) fn order_error(error: ControlError) -> CommandError {
     match error {
-        ControlError::Refused { why: Refused::Advised { text, hint }, .. } => {
+        ControlError::Refused { reason: Refused::Advised { text, hint }, .. } => {
             CommandError::advised(text, ": ", hint)
         }
-        ControlError::Refused { why, .. } => CommandError::new(why.to_string()),
+        ControlError::Refused { reason, .. } => CommandError::new(reason.to_string()),
         other => CommandError::new(other.to_string()),
     }
 }

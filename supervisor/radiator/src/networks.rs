@@ -59,8 +59,8 @@ pub async fn before_start(containers: &Containers, service: &ServiceName) -> any
     }
     report(containers, &firewall, &rules);
 
-    if is_confined && let Some(why) = firewall.failure() {
-        bail!(MissingRules { error: why.clone(), confined: rules.confined }.failure());
+    if is_confined && let Some(reason) = firewall.failure() {
+        bail!(MissingRules { error: reason.clone(), confined: rules.confined }.failure());
     }
     Ok(())
 }
@@ -68,8 +68,9 @@ pub async fn before_start(containers: &Containers, service: &ServiceName) -> any
 fn report(containers: &Containers, firewall: &Firewall, rules: &FirewallRules) {
     let problems = problems(containers, firewall);
     // A slow nft delays a start, but is no reason to take services and replicas away from here.
-    let lasting = firewall.failure().filter(|why| **why != FirewallError::Timeout);
-    let missing = lasting.map(|why| MissingRules { error: why.clone(), confined: rules.confined.clone() });
+    let lasting = firewall.failure().filter(|reason| **reason != FirewallError::Timeout);
+    let missing =
+        lasting.map(|reason| MissingRules { error: reason.clone(), confined: rules.confined.clone() });
 
     containers.shared.record_firewall_status(problems, missing);
 }

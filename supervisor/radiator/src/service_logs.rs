@@ -93,10 +93,10 @@ pub enum LogGap {
     PoweredOff(String),
     #[error("no answer from {0}, so its lines are missing")]
     Silent(String),
-    #[error("the lines of {radiator} are missing: {why}")]
-    Failed { radiator: String, why: MemberError },
-    #[error("the latest lines of {radiator} are missing: {why}")]
-    Engine { radiator: String, why: Failure },
+    #[error("the lines of {radiator} are missing: {reason}")]
+    Failed { radiator: String, reason: MemberError },
+    #[error("the latest lines of {radiator} are missing: {reason}")]
+    Engine { radiator: String, reason: Failure },
     #[error(
         "only the newest lines of {0} are shown: its log is too long for one answer. `--since` with `--until` shows earlier ones"
     )]
@@ -108,12 +108,12 @@ async fn request_share(node: &Node, member: NodeId, request: ReadLog) -> Result<
     let radiator = state.name_of(member);
     call(node, member, &request, request.engine_timeout() + slowness::stretched(RESPONSE_MARGIN))
         .await
-        .map_err(|why| match why {
+        .map_err(|reason| match reason {
             MemberError::Call(CallError::Unreachable(_)) if state.is_powered_off(member) => {
                 LogGap::PoweredOff(radiator)
             }
             MemberError::Call(CallError::Unreachable(_) | CallError::Lost(_)) => LogGap::Silent(radiator),
-            why => LogGap::Failed { radiator, why },
+            reason => LogGap::Failed { radiator, reason },
         })
 }
 
@@ -268,7 +268,9 @@ impl LogReader {
             chunk.gaps.push(LogGap::Cut(radiator.clone()));
         }
         match history.engine_error {
-            Some(why) if self.failed.insert(member) => chunk.gaps.push(LogGap::Engine { radiator, why }),
+            Some(reason) if self.failed.insert(member) => {
+                chunk.gaps.push(LogGap::Engine { radiator, reason })
+            }
             Some(_) => {}
             None => drop(self.failed.remove(&member)),
         }

@@ -339,8 +339,8 @@ fn a_service_is_stopped_until_a_person_starts_it(home: &RecordHome) {
     let is_stopped = |s: &Status| s.service(SERVICE).is_some_and(|service| service.active.is_none());
     home.home.wait(60, "the service to stop", is_stopped).unwrap();
 
-    let why = stdout(&run(salon, "explain record"));
-    assert!(why.contains("`thermidor service start record` starts it"), "{why}");
+    let reason = stdout(&run(salon, "explain record"));
+    assert!(reason.contains("`thermidor service start record` starts it"), "{reason}");
     let (code, output) = code_and_stderr(salon, "move record bureau");
     assert!(code == Some(1) && output.contains("record can't move to bureau: record is stopped"), "{output}");
 

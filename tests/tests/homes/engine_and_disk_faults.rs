@@ -124,8 +124,8 @@ fn a_killed_engine_is_reported_and_moves_nothing() {
         if home.active().unwrap() != active {
             let events = home.home.run_here(&["events"]).unwrap();
             let was_late = away >= Duration::from_millis(ENGINE_RESTART_TIMEOUT_MS);
-            let why = format!("it can't start on {active} (the container engine does not answer)");
-            assert!(was_late && events.contains(&why), "an engine's restart moves nothing: {events}");
+            let reason = format!("it can't start on {active} (the container engine does not answer)");
+            assert!(was_late && events.contains(&reason), "an engine's restart moves nothing: {events}");
         }
     });
 }

@@ -84,7 +84,7 @@ impl Route {
                 return Err(ResticError::Unreachable(reason));
             }
 
-            tracing::debug!(why = reason, "a download from a vault is tried again");
+            tracing::debug!(reason, "a download from a vault is tried again");
             self.wait(async { tokio::time::sleep(delay).await })?;
             delay = RETRY_BACKOFF.after(delay);
         }

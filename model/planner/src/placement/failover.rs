@@ -195,7 +195,7 @@ fn failover(case: &ServiceCase<'_>, from: NodeId, to: NodeId) -> ServiceDecision
     // A replica that may be out of date is compared with the others before it serves: also with the old active's, which
     // therefore stays in the in-sync sets.
     let must_compare = view.may_be_old(name, to);
-    let why = if view.answered_just_now(from) || must_compare {
+    let reason = if view.answered_just_now(from) || must_compare {
         ActivationReason::Unfit
     } else {
         ActivationReason::Failover
@@ -207,5 +207,5 @@ fn failover(case: &ServiceCase<'_>, from: NodeId, to: NodeId) -> ServiceDecision
         Some(broken) => Fault::BrokenVolume { radiator, broken },
         None => Fault::Unfit { radiator },
     };
-    case.activate(to, why, StartReason::Lost(fault))
+    case.activate(to, reason, StartReason::Lost(fault))
 }

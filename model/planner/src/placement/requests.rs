@@ -16,11 +16,11 @@ pub enum MoveObstacle {
     Image(String),
     /// The next reports may show that the obstacle is gone.
     Passing {
-        why: String,
+        reason: String,
         hint: String,
     },
     Lasting {
-        why: String,
+        reason: String,
         hint: String,
     },
 }
@@ -43,7 +43,7 @@ pub fn move_obstacle(
     let present = state.services.get(service)?;
     view.radiators().find(|(id, member)| *id == to && member.off.is_none())?;
 
-    let lasting = |why: String, hint: String| Some(MoveObstacle::Lasting { why, hint });
+    let lasting = |reason: String, hint: String| Some(MoveObstacle::Lasting { reason, hint });
     if state.overrides.stopped.contains(service) {
         return lasting(
             format!("{service} is stopped"),
@@ -67,7 +67,7 @@ pub fn move_obstacle(
         return None;
     }
 
-    let why = obstacle.hindrance.to_string();
+    let reason = obstacle.hindrance.to_string();
     let hint = match obstacle.remedy {
         Remedy::Allow => "change that in home.yaml, and run `thermidor apply home.yaml`".into(),
         Remedy::StartGuard(radiator) => format!("run `{}` on {radiator}", super::START_GUARD),
@@ -76,11 +76,11 @@ pub fn move_obstacle(
     let is_preparing = matches!(obstacle.hindrance, Hindrance::ImagePreparing { .. })
         && view.report(to).is_some_and(|report| report.engine_away_ms == 0);
     Some(if !obstacle.is_transient {
-        MoveObstacle::Lasting { why, hint }
+        MoveObstacle::Lasting { reason, hint }
     } else if is_preparing {
-        MoveObstacle::Image(why)
+        MoveObstacle::Image(reason)
     } else {
-        MoveObstacle::Passing { why, hint }
+        MoveObstacle::Passing { reason, hint }
     })
 }
 
@@ -134,7 +134,7 @@ pub fn staying_services(
     let view = View::new(state, observed, now, spec);
 
     let why_staying = |name: &ServiceName| {
-        why_confined(&view, name, node).map(|why| why.to_string()).or_else(|| {
+        why_confined(&view, name, node).map(|reason| reason.to_string()).or_else(|| {
             let holds_it = |other: &ServiceName| {
                 !power_off && state.is_active_on(other, node) && why_confined(&view, other, node).is_some()
             };
@@ -157,11 +157,11 @@ pub fn off_warnings(
 ) -> Vec<String> {
     let Some(spec) = state.spec() else { return Vec::new() };
     let here = state.name_of(node);
-    let warning = |(name, why): (ServiceName, String)| {
+    let warning = |(name, reason): (ServiceName, String)| {
         if power_off {
-            format!("{name} stops until {here} is on again: {why}")
+            format!("{name} stops until {here} is on again: {reason}")
         } else {
-            format!("{name} goes on running on {here}: {why}. `thermidor service stop {name}` stops it")
+            format!("{name} goes on running on {here}: {reason}. `thermidor service stop {name}` stops it")
         }
     };
 

@@ -266,10 +266,10 @@ fn decide_start(case: &ServiceCase<'_>) -> ServiceDecision {
 
     let destination =
         case.service.moving.and_then(|m| m.to).filter(|to| case.feasible(*to) && !case.must_leave(*to));
-    let start = |to: NodeId, why: ActivationReason| {
+    let start = |to: NodeId, reason: ActivationReason| {
         // Only heat that is wanted speaks for a radiator. Without that it is chosen for other reasons.
         let wanted_w = worth_on(case.view, name, to).map(f64::round).filter(|w| *w > 0.0).map(|w| w as u32);
-        case.activate(to, why, StartReason::Placed { wanted_w })
+        case.activate(to, reason, StartReason::Placed { wanted_w })
     };
     let (mut commands, sentence) = match (destination, case.ranks.first().filter(|r| r.rank.is_some())) {
         (Some(to), _) => start(to, why_moving(case)),
@@ -334,7 +334,7 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> Servi
     }
     leave_blocked_port(case, active).unwrap_or_else(|| match move_for_heat(case, active, moving) {
         FreeMove::To(to, gain) => case.stop(active, Some(to), StopReason::Gain(gain)),
-        FreeMove::Stay(why) => case.stay(active, why),
+        FreeMove::Stay(reason) => case.stay(active, reason),
     })
 }
 
@@ -449,7 +449,7 @@ fn why_must_leave(case: &ServiceCase<'_>, node: NodeId) -> Unwelcome {
         return Unwelcome::BrokenVolume(broken);
     }
     match case.view.forbidden(case.spec, member) {
-        Some(why) => Unwelcome::Excluded(why),
+        Some(reason) => Unwelcome::Excluded(reason),
         None => Unwelcome::Avoided { service: case.name.clone() },
     }
 }
@@ -458,10 +458,10 @@ fn why_must_leave(case: &ServiceCase<'_>, node: NodeId) -> Unwelcome {
 fn move_after_crashes(case: &ServiceCase<'_>, active: NodeId, detail: &str) -> ServiceDecision {
     let name = case.name;
     let Some(to) = case.better_than(active) else {
-        let why = explanation::obstacles(&case.ranks, Some(active));
+        let reason = explanation::obstacles(&case.ranks, Some(active));
         return case.stay(
             active,
-            format!("it keeps crashing ({detail}), and no other radiator is suitable ({why})"),
+            format!("it keeps crashing ({detail}), and no other radiator is suitable ({reason})"),
         );
     };
 
@@ -487,7 +487,7 @@ fn requested_move(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDecis
     Some(match feasible_on_request(case.view, name, case.spec, requested) {
         Ok(()) if case.must_leave(requested) => case.cancel_request(
             requested,
-            Hindrance::Unwelcome { radiator: to, why: why_must_leave(case, requested) },
+            Hindrance::Unwelcome { radiator: to, reason: why_must_leave(case, requested) },
         ),
         Ok(()) => case.stop(active, Some(requested), StopReason::Requested),
         Err(obstacle) if obstacle.is_transient => (
@@ -578,9 +578,9 @@ fn move_to_best_worth(case: &ServiceCase<'_>, active: NodeId, moving: bool) -> F
     let has_known_worth = |r: &&RankedRadiator| worth_on(view, name, r.node).is_some();
     let best = case.others(active).filter(|r| case.is_suitable(r.node)).find(has_known_worth);
     let Some(best) = best else {
-        let why = explanation::obstacles(&case.ranks, Some(active));
+        let reason = explanation::obstacles(&case.ranks, Some(active));
         return FreeMove::Stay(format!(
-            "{} {}; {why}",
+            "{} {}; {reason}",
             view.name(active),
             explanation::heat_text(view, name, active)
         ));

@@ -91,7 +91,7 @@ fn restraint(view: &View<'_>, app: &ServiceName, here: NodeId) -> Option<String>
     let service = &state.services[app];
     let instance = view.report(here).and_then(|report| report.instances.get(app));
 
-    let why = if service.moving.is_some() || service.requested_move.is_some() {
+    let reason = if service.moving.is_some() || service.requested_move.is_some() {
         "is to move"
     } else if service.active? != here {
         "is on another radiator"
@@ -105,7 +105,7 @@ fn restraint(view: &View<'_>, app: &ServiceName, here: NodeId) -> Option<String>
         let of_layer = super::layer_ties::tie_to(view, app, here).map(ToString::to_string);
         return of_layer.or_else(|| tie_reason(state.declared_app(app)?));
     };
-    Some(why.into())
+    Some(reason.into())
 }
 
 /// Chooses a site for heat. The first app decides as if it were alone, among the radiators that can take all.
@@ -177,8 +177,9 @@ fn handle_move_request(case: &ServiceCase<'_>, active: NodeId) -> Option<Service
     if requested == active {
         return Some(case.stay_as_requested(requested));
     }
-    let (why, _) = request_obstacle(case.view, name, requested).filter(|(_, is_transient)| !is_transient)?;
-    Some(case.cancel_request(requested, why))
+    let (reason, _) =
+        request_obstacle(case.view, name, requested).filter(|(_, is_transient)| !is_transient)?;
+    Some(case.cancel_request(requested, reason))
 }
 
 fn decide_running(case: &ServiceCase<'_>, active: NodeId, to: NodeId, site: &Site) -> ServiceDecision {
@@ -199,11 +200,11 @@ fn decide_running(case: &ServiceCase<'_>, active: NodeId, to: NodeId, site: &Sit
                 request_obstacle(view, name, requested)?.0
             ))
         });
-        let why = match requested.or(waits) {
+        let reason = match requested.or(waits) {
             Some(text) => format!("it {text}"),
             None => site.explanation.clone(),
         };
-        return (vec![], format!("{name} stays on {here} with {others}: {why}"));
+        return (vec![], format!("{name} stays on {here} with {others}: {reason}"));
     }
 
     if active != to && !view.answered_just_now(active) {

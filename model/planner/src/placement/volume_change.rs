@@ -33,9 +33,12 @@ pub(super) fn decide(case: &ServiceCase<'_>, active: NodeId) -> Option<ServiceDe
     if view.report(active).is_some_and(|report| report.awaited_images.contains(name)) {
         return Some(case.stay(active, "it keeps its old volumes until its new image is there".into()));
     }
-    let why = obstacle.map_or_else(|| "they are not ready".into(), |o| o.hindrance.to_string());
+    let reason = obstacle.map_or_else(|| "they are not ready".into(), |o| o.hindrance.to_string());
     Some(
-        case.stay(active, format!("no radiator has all the volumes that home.yaml gives it ({here}: {why})")),
+        case.stay(
+            active,
+            format!("no radiator has all the volumes that home.yaml gives it ({here}: {reason})"),
+        ),
     )
 }
 

@@ -87,10 +87,10 @@ fn a_service_cannot_be_renamed_during_its_restore() {
     spec.services.insert(ServiceName::new("post").unwrap(), service);
     let before = state.clone();
     let renamed = declare(&state, spec.clone());
-    let Outcome::Refused(why) = state.apply(&Proposal { at_ms: 1_000_000, command: renamed }) else {
+    let Outcome::Refused(reason) = state.apply(&Proposal { at_ms: 1_000_000, command: renamed }) else {
         panic!("post would begin on an empty volume");
     };
-    assert!(why.to_string().contains("being restored from backups of mail"), "{why}");
+    assert!(reason.to_string().contains("being restored from backups of mail"), "{reason}");
     assert_eq!(state, before);
     done(&mut state, Command::Restore { service: mail(), order: RestoreOrder::Cancel });
     let renamed = declare(&state, spec);

@@ -106,7 +106,7 @@ pub(super) struct Stream {
     /// All extents from here on have to be compared.
     pub compare_from: Option<u64>,
     /// Extents whose hashes were requested, and the last number at that time.
-    pub asked: Option<(BTreeSet<u64>, u64)>,
+    pub hash_request: Option<(BTreeSet<u64>, u64)>,
     /// Whether the replica was told that its image is torn: it mixes data of different times until the resync ends.
     pub torn: bool,
     /// The kind of resync that was chosen for this session.
@@ -141,7 +141,7 @@ impl Stream {
         self.dirty.contains_key(&extent)
             || self.unknown.contains(&extent)
             || self.compare_from.is_some_and(|from| extent >= from)
-            || self.asked.as_ref().is_some_and(|(asked, _)| asked.contains(&extent))
+            || self.hash_request.as_ref().is_some_and(|(hash_request, _)| hash_request.contains(&extent))
     }
 
     /// Schedules these extents to be copied completely.
@@ -151,8 +151,8 @@ impl Stream {
 
     /// The lowest extent that the replica may lack.
     pub fn first_lacking(&self) -> Option<u64> {
-        let asked = self.asked.as_ref().and_then(|(asked, _)| asked.first());
-        let listed = [self.dirty.keys().next(), self.unknown.first(), asked];
+        let hash_request = self.hash_request.as_ref().and_then(|(hash_request, _)| hash_request.first());
+        let listed = [self.dirty.keys().next(), self.unknown.first(), hash_request];
         listed.into_iter().flatten().copied().chain(self.compare_from).min()
     }
 
@@ -172,13 +172,13 @@ impl Stream {
         self.dirty.is_empty()
             && self.unknown.is_empty()
             && self.compare_from.is_none()
-            && self.asked.is_none()
+            && self.hash_request.is_none()
     }
 
     /// Extents left to compare or copy, of `extents` in the volume.
     pub fn extents_left(&self, extents: u64) -> u64 {
-        let asked = self.asked.as_ref().map_or(0, |(asked, _)| asked.len());
-        (self.dirty.len() + self.unknown.len() + asked) as u64
+        let hash_request = self.hash_request.as_ref().map_or(0, |(hash_request, _)| hash_request.len());
+        (self.dirty.len() + self.unknown.len() + hash_request) as u64
             + self.copying_bytes.div_ceil(EXTENT_BYTES)
             + self.compare_from.map_or(0, |from| extents.saturating_sub(from))
     }

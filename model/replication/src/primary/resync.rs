@@ -121,7 +121,7 @@ impl Primary {
                 }
             }
             Frame::Hashes { hashes } => {
-                if peer.stream.as_ref().is_some_and(|s| s.asked.is_some()) {
+                if peer.stream.as_ref().is_some_and(|s| s.hash_request.is_some()) {
                     self.out.push(PrimaryEffect::Compare { replica: node, session, hashes });
                 }
             }
@@ -390,10 +390,10 @@ impl Primary {
         let last_change = &self.last_change;
         let Some(peer) = self.peers.get_mut(&node) else { return };
         let Some(stream) = peer.stream_of(session) else { return };
-        let Some((asked, seq)) = stream.asked.take() else { return };
+        let Some((hash_request, seq)) = stream.hash_request.take() else { return };
 
-        stream.done_since_checkpoint += asked.len() as u64;
-        for extent in asked {
+        stream.done_since_checkpoint += hash_request.len() as u64;
+        for extent in hash_request {
             let is_changed = last_change.get(&extent).is_some_and(|last| *last > seq);
             let chunks =
                 if is_changed { Chunks::ALL } else { differing.get(&extent).copied().unwrap_or_default() };
@@ -425,7 +425,7 @@ impl Primary {
         let extents = self.extents();
         let Some(peer) = self.peers.get_mut(&node) else { return };
         let (Some(session), Some(stream)) = (peer.session, peer.stream.as_mut()) else { return };
-        if stream.asked.is_some() || stream.dirty.len() > self.limits.compared_ahead_max {
+        if stream.hash_request.is_some() || stream.dirty.len() > self.limits.compared_ahead_max {
             return;
         }
 
@@ -449,7 +449,7 @@ impl Primary {
         }
 
         if !requested.is_empty() {
-            stream.asked = Some((requested.clone(), self.seq));
+            stream.hash_request = Some((requested.clone(), self.seq));
             self.send(node, session, Frame::AskHashes { extents: requested.into_iter().collect() });
         }
     }

@@ -179,7 +179,7 @@ impl Primary {
         self.scrub.booted_ms + self.now_ms
     }
 
-    fn begin_pass(&mut self, asked: bool) {
+    fn begin_pass(&mut self, is_requested: bool) {
         let compared = self.config.replicas.keys().copied().collect();
         let extents = self.extents();
         let began_ms = self.wall_ms();
@@ -188,7 +188,7 @@ impl Primary {
         let record = &mut self.scrub.record;
         record.pass += 1;
         record.running = true;
-        record.is_requested = asked;
+        record.is_requested = is_requested;
         record.next = 0;
         record.extents = extents;
         record.began_ms = began_ms;
@@ -432,18 +432,20 @@ impl Primary {
 
     pub(super) fn handle_scrubbed(&mut self, node: NodeId, seq: u64, found: ExtentScan, holes_after: u64) {
         let mut in_flight = self.scrub.in_flight.iter_mut();
-        let Some((extent, look)) = in_flight.find(|(_, look)| look.seq == seq) else { return };
+        let Some((extent, comparison)) = in_flight.find(|(_, comparison)| comparison.seq == seq) else {
+            return;
+        };
         let extent = *extent;
-        if look.awaited.remove(&node).is_some() {
-            look.found.insert(node, found);
-            look.holes_after = look.holes_after.min(holes_after);
+        if comparison.awaited.remove(&node).is_some() {
+            comparison.found.insert(node, found);
+            comparison.holes_after = comparison.holes_after.min(holes_after);
         }
 
-        if look.awaited.is_empty()
-            && let Some(look) = self.scrub.in_flight.remove(&extent)
+        if comparison.awaited.is_empty()
+            && let Some(comparison) = self.scrub.in_flight.remove(&extent)
         {
-            self.scrub.skip_holes(extent, look.holes_after);
-            self.evaluate(extent, look);
+            self.scrub.skip_holes(extent, comparison.holes_after);
+            self.evaluate(extent, comparison);
         }
     }
 

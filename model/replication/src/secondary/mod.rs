@@ -109,7 +109,7 @@ struct Session {
     /// The flush after which everything is durable everywhere: once it is durable here too, no mark is needed.
     sweep_at: u64,
     /// Extents to hash once the frame with that handle is stored.
-    asked: VecDeque<(u64, Vec<u64>)>,
+    hash_requests: VecDeque<(u64, Vec<u64>)>,
     /// Scrubs under way: their number, by handle.
     scrubbing: std::collections::BTreeMap<u64, u64>,
     /// Extents to send once everything before them is stored.
@@ -217,9 +217,9 @@ impl Secondary {
         }
     }
 
-    fn refuse(&mut self, session: u64, why: SessionRefusal) {
-        self.out.push(SecondaryEffect::Send { session, frame: Frame::Refused(why.clone()) });
-        self.out.push(SecondaryEffect::Close { session, reason: Some(why) });
+    fn refuse(&mut self, session: u64, reason: SessionRefusal) {
+        self.out.push(SecondaryEffect::Send { session, frame: Frame::Refused(reason.clone()) });
+        self.out.push(SecondaryEffect::Close { session, reason: Some(reason) });
         if self.session.as_ref().is_some_and(|s| s.id == session) {
             self.session = None;
             self.local.drop_queued();
@@ -339,7 +339,7 @@ impl Secondary {
             checkpoints: VecDeque::new(),
             map: None,
             sweep_at: 0,
-            asked: VecDeque::new(),
+            hash_requests: VecDeque::new(),
             scrubbing: std::collections::BTreeMap::new(),
             fetches: VecDeque::new(),
             last_handle: 0,
@@ -398,7 +398,7 @@ impl Secondary {
             // The image has a position, which says more.
             Frame::Checkpoint(_) => {}
             Frame::AskHashes { extents } => {
-                session.asked.push_back((session.last_handle, extents.clone()));
+                session.hash_requests.push_back((session.last_handle, extents.clone()));
                 if session.was_torn {
                     for extent in extents {
                         self.set_copy(extent, true);
@@ -511,12 +511,12 @@ impl Secondary {
 
         let header = &mut self.local.header;
         if torn || adopts_map || header.epoch != epoch {
-            let (durable, asked) =
+            let (durable, asked_seq) =
                 if header.epoch == epoch { (header.durable_seq, header.past.asked_seq) } else { (0, 0) };
             header.epoch = epoch;
             header.durable_seq = seq.max(durable);
             header.torn = false;
-            header.past.asked_seq = seq.max(asked);
+            header.past.asked_seq = seq.max(asked_seq);
             header.checkpoint = None;
             self.local.save_header();
         } else {
@@ -553,8 +553,8 @@ impl Secondary {
             let past = Some(header.past);
             let checkpoint = header.checkpoint.clone();
             self.send(id, Frame::Present { header, marked, noted, past, checkpoint });
-        } else if session.asked.front().is_some_and(|(after, _)| self.local.stored_up_to(*after))
-            && let Some((_, extents)) = session.asked.pop_front()
+        } else if session.hash_requests.front().is_some_and(|(after, _)| self.local.stored_up_to(*after))
+            && let Some((_, extents)) = session.hash_requests.pop_front()
         {
             self.out.push(SecondaryEffect::Hash { session: id, extents });
         }

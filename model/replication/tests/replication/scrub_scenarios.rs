@@ -141,7 +141,7 @@ fn a_spot_check_compares_only_its_extents_and_ends_after_their_repair() {
     let extents_left = |fixture: &PrimaryFixture| fixture.active.spot_check_progress().extents_left;
 
     fixture.handle(PrimaryEvent::SpotCheck([1, 3, EXTENTS].into()));
-    assert_eq!((fixture.active.spot_check_progress().asked, extents_left(&fixture)), (1, 2));
+    assert_eq!((fixture.active.spot_check_progress().requested, extents_left(&fixture)), (1, 2));
     assert_eq!(fixture.active.sleeps_until_ms(), None);
     respond(&mut fixture, 1, &[(1, scan(GOOD)), (2, scan(BAD))]);
     assert!(fixture.active.scrub_record().open[&1].undecided);

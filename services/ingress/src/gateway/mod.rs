@@ -85,7 +85,7 @@ impl GatewayLines {
         self.close_idle();
 
         let dialer =
-            access.map(Dialer::new).transpose().inspect_err(|why| tracing::warn!("the gateway {why}"));
+            access.map(Dialer::new).transpose().inspect_err(|reason| tracing::warn!("the gateway {reason}"));
         let used = dialer.ok().flatten().map(|dialer| {
             let via = dialer.access.name.clone();
             let status = Mutex::new(GatewayStatus { via, offer: None, failure: None, send_refusal: None });
@@ -132,7 +132,7 @@ async fn keep_line(
     loop {
         let began = Instant::now();
         let current = standing.borrow_and_update().clone();
-        let opened = used.dialer.open_idle(current).await.map_err(|why| why.to_string());
+        let opened = used.dialer.open_idle(current).await.map_err(|reason| reason.to_string());
         used.record_attempt(&opened);
 
         if let Ok(mut line) = opened {
@@ -176,7 +176,7 @@ impl UsedGateway {
         let mut status = self.status.lock();
         match (opened, &status.offer, &status.failure) {
             (Ok(_), None, _) => tracing::info!("connected to the gateway {name}"),
-            (Err(why), _, None) => tracing::warn!("the gateway {name} {why}"),
+            (Err(reason), _, None) => tracing::warn!("the gateway {name} {reason}"),
             _ => {}
         }
 

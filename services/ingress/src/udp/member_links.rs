@@ -85,9 +85,9 @@ impl MemberLinks {
                     let ended = exchange(tls, queued, &links.leases, on_frame).await;
                     tracing::debug!(node, ?ended, "the link for datagrams has ended");
                 }
-                Err(why) => {
+                Err(reason) => {
                     links.known.lock().unreached.insert(node);
-                    tracing::debug!(%why, "can't open a link for datagrams");
+                    tracing::debug!(%reason, "can't open a link for datagrams");
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
             }

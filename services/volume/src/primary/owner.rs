@@ -207,7 +207,7 @@ impl PrimaryOwner {
                 }
                 self.handle([event]);
             }
-            PrimaryInput::Fence(why) => self.revoke(&why),
+            PrimaryInput::Fence(reason) => self.revoke(&reason),
             PrimaryInput::Stop => {
                 for (replica, session) in std::mem::take(&mut self.sessions).into_keys() {
                     self.handle([PrimaryEvent::Closed { replica, session }]);
@@ -260,12 +260,12 @@ impl PrimaryOwner {
     }
 
     /// Ends the lease for the state machine, which then fails every request.
-    fn revoke(&mut self, why: &str) {
+    fn revoke(&mut self, reason: &str) {
         if !self.revoked {
-            tracing::warn!(why, "the device is cut off: every access to it fails");
+            tracing::warn!(reason, "the device is cut off: every access to it fails");
             self.revoked = true;
             self.fenced.set();
-            self.view.lock().fenced.get_or_insert_with(|| why.to_string());
+            self.view.lock().fenced.get_or_insert_with(|| reason.to_string());
             self.changes.send_replace(());
             self.handle([PrimaryEvent::Lease { until_ms: 0 }]);
         }
@@ -295,10 +295,10 @@ impl PrimaryOwner {
             }
             PrimaryEffect::Forget { up_to } => self.payloads = self.payloads.split_off(&(up_to + 1)),
             PrimaryEffect::Send { replica, session, frame } => self.send(replica, session, frame, events),
-            PrimaryEffect::Close { replica, session, reason: why } => {
-                let last_logged = self.last_logged.insert(replica, why.clone());
-                if last_logged.as_ref() != Some(&why) {
-                    tracing::info!(replica, session, why, "closed the session to a replica");
+            PrimaryEffect::Close { replica, session, reason } => {
+                let last_logged = self.last_logged.insert(replica, reason.clone());
+                if last_logged.as_ref() != Some(&reason) {
+                    tracing::info!(replica, session, reason, "closed the session to a replica");
                 }
                 self.sessions.remove(&(replica, session));
             }
@@ -316,8 +316,8 @@ impl PrimaryOwner {
             PrimaryEffect::Differs { extent, found } => tracing::warn!(extent, ?found, "the replicas differ"),
             PrimaryEffect::Reply { request, ok } => self.reply(request, ok),
             PrimaryEffect::Propose(command) => self.propose(command),
-            PrimaryEffect::Fenced { reason: why } => {
-                self.revoke(&why);
+            PrimaryEffect::Fenced { reason } => {
+                self.revoke(&reason);
                 self.sessions.clear();
             }
             PrimaryEffect::Detached => self.view.lock().detached = true,
@@ -336,9 +336,9 @@ impl PrimaryOwner {
         }
         if let LocalEffect::SaveHeader { header, .. } = &effect
             && header.failed
-            && let Some(why) = &self.view.lock().fenced
+            && let Some(reason) = &self.view.lock().fenced
         {
-            self.disk.set_failure(why);
+            self.disk.set_failure(reason);
         }
 
         let owner_lock = self.owner_lock.clone();
@@ -389,8 +389,8 @@ impl PrimaryOwner {
         self.runtime.spawn(async move {
             let result = match outcome.await {
                 Ok(Outcome::Set(version)) => ProposalResult::Set(version),
-                Ok(Outcome::Refused(why)) => {
-                    tracing::info!(%why, "the home refused a change of the in-sync set");
+                Ok(Outcome::Refused(reason)) => {
+                    tracing::info!(%reason, "the home refused a change of the in-sync set");
                     ProposalResult::Refused
                 }
                 Ok(_) | Err(Unknown) => ProposalResult::Unknown,

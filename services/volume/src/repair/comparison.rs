@@ -57,7 +57,7 @@ impl Repair<'_> {
     fn rehearse(&self, is_full: bool) -> Result<Rehearsal, String> {
         rehearse(self.image, self.primary, &self.attachment.paths, is_full)
             .map_err(|e| format!("a trial run of e2fsck has failed: {}", chain(&e)))
-            .inspect_err(|why| tracing::warn!(why, "can't tell what the repair will touch"))
+            .inspect_err(|reason| tracing::warn!(reason, "can't tell what the repair will touch"))
     }
 
     fn expected_changes(&self, is_full: bool) -> Result<Vec<Range<u64>>, String> {
@@ -66,10 +66,10 @@ impl Repair<'_> {
 
     fn compare_extents(&self, extents: BTreeSet<u64>) -> Result<ScrubRecord, Obstacle> {
         tracing::info!(extents = extents.len(), "comparing the replicas' metadata");
-        let before = self.primary.view().spot_check.asked;
+        let before = self.primary.view().spot_check.requested;
         self.primary.enqueue(PrimaryEvent::SpotCheck(extents));
         self.wait_for_comparison(|view, _| {
-            if view.spot_check.asked > before && view.spot_check.extents_left == 0 {
+            if view.spot_check.requested > before && view.spot_check.extents_left == 0 {
                 return ControlFlow::Break(());
             }
             ControlFlow::Continue(view.spot_check.extents_left)

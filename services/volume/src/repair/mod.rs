@@ -42,7 +42,7 @@ pub(crate) struct RepairState {
     /// Whether the kernel has found the damage in this replica.
     is_found_here: bool,
     /// The full check that a person has asked for.
-    asked: Option<FullCheck>,
+    requested_check: Option<FullCheck>,
     /// When damage was last repaired without a person.
     repaired_at: Option<Instant>,
 }
@@ -79,10 +79,11 @@ pub(crate) struct Repair<'a> {
 impl Repair<'_> {
     /// Mounts the file system, after a repair if it needs one. Returns the damage that is left.
     pub fn run(&self) -> Result<Option<Damage>, AttachError> {
-        let (earlier, asked) = self.with_state(|state| (state.earlier.clone(), state.asked));
+        let (earlier, requested_check) =
+            self.with_state(|state| (state.earlier.clone(), state.requested_check));
         let mut damage =
             ext4::recorded_damage(self.image).map(|recorded| earlier.clone().unwrap_or(recorded));
-        let mut is_due = asked.is_some() || damage == Some(Damage::Due);
+        let mut is_due = requested_check.is_some() || damage == Some(Damage::Due);
         let mut is_tried = false;
         let mut checked_since = None;
 
@@ -117,10 +118,10 @@ impl Repair<'_> {
                 let remaining = remaining.unwrap_or(Damage::Unrepaired(Obstacle::NeedsFullCheck));
                 self.with_state(|state| state.damage = Some(remaining));
                 // The first failure lets the home try another radiator.
-                if earlier.is_none() && asked.is_none() {
+                if earlier.is_none() && requested_check.is_none() {
                     return Err(refusal);
                 }
-                self.wait_for(|| self.state.lock().asked)?;
+                self.wait_for(|| self.state.lock().requested_check)?;
             }
         }
     }
@@ -128,20 +129,20 @@ impl Repair<'_> {
     /// Repairs the file system, and returns the obstacle if that fails. If e2fsck has run, `checked_since` is set to
     /// what came before.
     fn repair(&self, checked_since: &mut Option<BeforeCheck>) -> Result<Option<Obstacle>, AttachError> {
-        let (asked, is_found_here) = self.with_state(|state| {
+        let (requested_check, is_found_here) = self.with_state(|state| {
             state.damage = Some(Damage::Repairing);
-            (state.asked, state.is_found_here)
+            (state.requested_check, state.is_found_here)
         });
-        tracing::warn!(?asked, "repairing the file system");
+        tracing::warn!(?requested_check, "repairing the file system");
 
-        let outcome = self.try_to_repair(asked, is_found_here, checked_since);
+        let outcome = self.try_to_repair(requested_check, is_found_here, checked_since);
         // A device that was cut off says nothing about its file system.
         self.ensure_serving()?;
         tracing::warn!(?outcome, "the repair has ended");
 
         self.with_state(|state| {
             state.checked = outcome.clone().ok();
-            state.repaired_at = state.asked.take().is_none().then(Instant::now);
+            state.repaired_at = state.requested_check.take().is_none().then(Instant::now);
             state.is_found_here &= outcome.is_err();
         });
         Ok(outcome.err())
@@ -149,12 +150,12 @@ impl Repair<'_> {
 
     fn try_to_repair(
         &self,
-        asked: Option<FullCheck>,
+        requested_check: Option<FullCheck>,
         is_found_here: bool,
         checked_since: &mut Option<BeforeCheck>,
     ) -> Result<Checked, Obstacle> {
-        let accept_loss = asked.is_some_and(|it| it.accept_loss);
-        let is_full = asked.is_some();
+        let accept_loss = requested_check.is_some_and(|it| it.accept_loss);
+        let is_full = requested_check.is_some();
         let mut comparison = self.compare_replicas(is_full)?;
         if comparison.differing.len() == 1 && is_found_here && !is_full {
             // An unattended e2fsck stops at severe damage, and the replicas may differ behind it too.
@@ -211,7 +212,7 @@ impl Repair<'_> {
 
         let has_changed = checked != Some(Checked::NoDamage);
         *checked_since = snapshot.map(|snapshot| BeforeCheck { snapshot, earlier_attempt, has_changed });
-        match (checked, asked) {
+        match (checked, requested_check) {
             (Some(_), _) => Ok(Checked::Repaired),
             (None, None) => Err(Obstacle::NeedsFullCheck),
             (None, Some(_)) => Err(Obstacle::BeyondRepair(format!("see {}", dir.join("log").display()))),
@@ -265,8 +266,8 @@ impl Repair<'_> {
             mounted.unmount().or_else(|_| mounted.force_remove()).map_err(io::Error::other)?;
             lost = compared?;
         }
-        if let Some(why) = before.snapshot.lost() {
-            return Err(io::Error::other(format!("the snapshot was given up: {why}")));
+        if let Some(reason) = before.snapshot.lost() {
+            return Err(io::Error::other(format!("the snapshot was given up: {reason}")));
         }
 
         // An attempt that failed half way may have deleted files too.
@@ -310,8 +311,10 @@ impl Repair<'_> {
 /// Returns `None` if the snapshot does not protect the repair, and a person has accepted that.
 fn unless_accepted<T>(protection: Result<T, String>, accept_loss: bool) -> Result<Option<T>, Obstacle> {
     match protection {
-        Err(why) if !accept_loss => Err(Obstacle::NoSnapshot(why)),
-        other => Ok(other.inspect_err(|why| tracing::warn!(why, "the repair may not be undoable")).ok()),
+        Err(reason) if !accept_loss => Err(Obstacle::NoSnapshot(reason)),
+        other => {
+            Ok(other.inspect_err(|reason| tracing::warn!(reason, "the repair may not be undoable")).ok())
+        }
     }
 }
 
@@ -334,7 +337,7 @@ impl Process {
             }
             (Role::Primary { attached, .. }, damage) if attached.is_some() || damage.is_some() => {
                 repair.damage = Some(Damage::Due);
-                repair.asked = Some(check);
+                repair.requested_check = Some(check);
                 Ok(())
             }
             _ => Err(Refused::advised("its service is starting or stopping", "try again in a moment")),

@@ -78,7 +78,7 @@ impl Snapshots {
                 && let Err(e) = kept.keep_chunks(image, chunks.iter().copied())
             {
                 snapshot.give_up(&e.to_string());
-                return Err(SnapshotError::Lost { name: snapshot.name().clone(), why: e.to_string() });
+                return Err(SnapshotError::Lost { name: snapshot.name().clone(), reason: e.to_string() });
             }
         }
         Ok(())

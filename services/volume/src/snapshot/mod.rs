@@ -59,8 +59,8 @@ pub enum SnapshotError {
     Short,
     #[error("the disk needs {} MiB more free space", lacking_bytes.div_ceil(1 << 20))]
     NoRoomForRepair { lacking_bytes: u64 },
-    #[error("the snapshot {name} was given up: {why}")]
-    Lost { name: SnapshotName, why: String },
+    #[error("the snapshot {name} was given up: {reason}")]
+    Lost { name: SnapshotName, reason: String },
     #[error("can't use the snapshot's files in {path}")]
     Io { path: PathBuf, source: io::Error },
 }
@@ -155,7 +155,7 @@ impl Snapshot {
         // This is checked after the read: if the snapshot was given up meanwhile, the data may be newer.
         match self.lost() {
             None => Ok(()),
-            Some(why) => Err(io::Error::other(why.to_string())),
+            Some(reason) => Err(io::Error::other(reason.to_string())),
         }
     }
 
@@ -181,11 +181,11 @@ impl Snapshot {
 
     /// Gives the snapshot up: reads fail from now on. This is quick, because a write may be waiting;
     /// [`Self::free_space`] frees the space later.
-    fn give_up(&self, why: &str) {
-        if self.lost.set(why.to_string()).is_err() {
+    fn give_up(&self, reason: &str) {
+        if self.lost.set(reason.to_string()).is_err() {
             return;
         }
-        tracing::warn!(snapshot = %self.about.name, why, "gave up a snapshot");
+        tracing::warn!(snapshot = %self.about.name, reason, "gave up a snapshot");
         if let Bytes::Kept { kept, .. } = &self.bytes
             && let Err(e) = kept.invalidate()
         {
@@ -194,8 +194,8 @@ impl Snapshot {
     }
 
     /// Gives the snapshot up, and frees its space before it returns.
-    fn give_up_at_once(&self, why: &str) {
-        self.give_up(why);
+    fn give_up_at_once(&self, reason: &str) {
+        self.give_up(reason);
         if let Err(e) = self.truncate() {
             tracing::warn!(snapshot = %self.about.name, error = %e, "can't free the space of a snapshot");
         }
@@ -221,11 +221,11 @@ impl Snapshot {
     }
 
     /// Empties the file of a snapshot that was given up, and stores the reason. After a failure the next call retries.
-    fn free_space(&self, why: &str) {
+    fn free_space(&self, reason: &str) {
         if self.is_space_freed.swap(true, Ordering::Relaxed) {
             return;
         }
-        let marked = SnapshotMetadata { lost: Some(why.to_string()), ..self.about.clone() };
+        let marked = SnapshotMetadata { lost: Some(reason.to_string()), ..self.about.clone() };
         if let Err(e) = self.truncate().and_then(|()| marked.write(&self.dir)) {
             tracing::warn!(snapshot = %self.about.name, error = %e, "can't free the space of a snapshot yet");
             self.is_space_freed.store(false, Ordering::Relaxed);
@@ -254,8 +254,8 @@ impl Snapshot {
     }
 
     fn drop_if_old_or_large(&self, now_ms: u64) {
-        if let Some(why) = self.lost() {
-            return self.free_space(why);
+        if let Some(reason) = self.lost() {
+            return self.free_space(reason);
         }
 
         // A snapshot from the far future was taken while the clock was ahead, and would otherwise stay for years. But
@@ -347,8 +347,8 @@ impl Snapshots {
                 }
                 // Its data is no longer copied, so it must never be used again.
                 other => {
-                    let why = other.err().map(|e| e.to_string());
-                    tracing::warn!(path = %dir.display(), unfinished, ?why, "deleting an unusable snapshot");
+                    let reason = other.err().map(|e| e.to_string());
+                    tracing::warn!(path = %dir.display(), unfinished, ?reason, "deleting an unusable snapshot");
                     SnapshotMetadata::remove(&dir)?;
                     std::fs::remove_dir_all(&dir)?;
                 }
@@ -367,7 +367,7 @@ impl Snapshots {
         let found = self.find(name)?;
         match found.lost() {
             None => Ok(found),
-            Some(why) => Err(SnapshotError::Lost { name: name.clone(), why: why.into() }),
+            Some(reason) => Err(SnapshotError::Lost { name: name.clone(), reason: reason.into() }),
         }
     }
 
@@ -451,8 +451,8 @@ impl Snapshots {
         }
         snapshot.about.write(&snapshot.dir).map_err(io)?;
 
-        if let Some(why) = snapshot.lost() {
-            return Err(SnapshotError::Lost { name: snapshot.name().clone(), why: why.into() });
+        if let Some(reason) = snapshot.lost() {
+            return Err(SnapshotError::Lost { name: snapshot.name().clone(), reason: reason.into() });
         }
         self.known.lock().insert(snapshot.name().clone(), snapshot.clone());
         Ok(())
@@ -537,7 +537,7 @@ fn load_one(dir: &Path, about: SnapshotMetadata, origin: &Origin) -> io::Result<
 
     let path = dir.join("bytes");
     let size_bytes = about.size_bytes;
-    let (bytes, why) = match about.method {
+    let (bytes, reason) = match about.method {
         SnapshotMethod::Reflink => {
             let file = OpenOptions::new().read(true).write(true).open(&path)?;
             let is_whole = file.metadata()?.len() >= DATA_OFFSET + size_bytes;
@@ -545,7 +545,7 @@ fn load_one(dir: &Path, about: SnapshotMetadata, origin: &Origin) -> io::Result<
         }
         SnapshotMethod::CopyOnWrite => {
             let kept = CopiedBlocks::open(&path, &dir.join("map"), &about)?;
-            let why = if !about.before_repair && about.boot != boot_id()? {
+            let reason = if !about.before_repair && about.boot != boot_id()? {
                 Some("the machine was restarted, which ends copy-on-write snapshots")
             } else if about.replica != origin.replica || size_bytes > origin.size_bytes {
                 Some("the replica was replaced")
@@ -553,22 +553,22 @@ fn load_one(dir: &Path, about: SnapshotMetadata, origin: &Origin) -> io::Result<
                 kept.is_none().then_some(EMPTIED_REASON)
             };
             let image = origin.image.try_clone()?;
-            (kept.map_or(Bytes::Nothing, |kept| Bytes::Kept { kept, image }), why)
+            (kept.map_or(Bytes::Nothing, |kept| Bytes::Kept { kept, image }), reason)
         }
     };
 
     let snapshot = Snapshot::new(dir, about, bytes);
-    if let Some(why) = why {
-        snapshot.give_up(why);
+    if let Some(reason) = reason {
+        snapshot.give_up(reason);
     }
     Ok(snapshot)
 }
 
 /// Gives up all snapshots that depend on the image, before that is created again. No process may use them.
-pub fn invalidate_all(volume_dir: &Path, why: &str) -> io::Result<()> {
+pub fn invalidate_all(volume_dir: &Path, reason: &str) -> io::Result<()> {
     for_each_snapshot(volume_dir, |dir, about| {
         if about.method == SnapshotMethod::CopyOnWrite && about.lost.is_none() {
-            SnapshotMetadata { lost: Some(why.into()), ..about }.write(dir)?;
+            SnapshotMetadata { lost: Some(reason.into()), ..about }.write(dir)?;
             OpenOptions::new().write(true).open(dir.join("bytes"))?.set_len(0)?;
         }
         Ok(())

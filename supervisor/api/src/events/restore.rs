@@ -153,7 +153,7 @@ impl Wording {
     pub fn of_remark(service: &ServiceName, source: &RestoreSource, remark: &Remark) -> Self {
         match remark {
             Remark::PlaceAway(absence) => Self::new(absence.to_string()),
-            Remark::FolderSkipped { folder, why: reason } => skipped_folder(service, source, folder, *reason),
+            Remark::FolderSkipped { folder, reason } => skipped_folder(service, source, folder, *reason),
             Remark::OlderImage { image } => Self::new(format!("It runs {image} again"))
                 .advise("put that into your files, or the next `apply` updates it"),
             Remark::ImageGone { wanted, image, error } => {
@@ -199,7 +199,7 @@ mod tests {
             Some(RestoreSource { friend, snapshot: "0123abcd".into(), made_ms: 1_795_629_600_000, remarks })
         };
         let counts = Some(MergeCounts { added: 1, messages: 0, beside: 1 });
-        let skipped = Remark::FolderSkipped { folder: "/mnt/a".into(), why: Skipped::NotInBackup };
+        let skipped = Remark::FolderSkipped { folder: "/mnt/a".into(), reason: Skipped::NotInBackup };
 
         for (step, sentence) in [
             (

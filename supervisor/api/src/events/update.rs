@@ -58,7 +58,7 @@ pub(crate) fn undo_advice(service: &ServiceName) -> String {
 }
 
 pub(crate) fn outcome_wording(service: &ServiceName, outcome: &UpdateOutcome) -> Wording {
-    let why = &outcome.causes;
+    let reason = &outcome.causes;
     let undo = outcome.undo.map(|period| match period {
         UndoPeriod::Day => format!("for up to a day, {}", undo_advice(service)),
         UndoPeriod::Week => format!("for a week, {}", undo_advice(service)),
@@ -68,30 +68,30 @@ pub(crate) fn outcome_wording(service: &ServiceName, outcome: &UpdateOutcome) ->
     let (text, advice) = match (outcome.end, outcome.kept) {
         (UpdateEnd::Good, _) => (format!("{service} was updated"), undo),
         (UpdateEnd::Unchanged, _) => {
-            let advice = if why.lacks_backup() {
+            let advice = if reason.lacks_backup() {
                 Some(format!("with `--no-backup` it is updated without one{again}"))
             } else {
                 outcome.is_applied.then(|| "the next `apply` of the same files tries again".to_owned())
             };
-            (format!("{service} was not updated, and is as before: {why}"), advice)
+            (format!("{service} was not updated, and is as before: {reason}"), advice)
         }
         (UpdateEnd::WentBack, Some(kept)) => (
-            format!("{service} went back to the image from before its update, with all its {kept}: {why}"),
+            format!("{service} went back to the image from before its update, with all its {kept}: {reason}"),
             Some(format!("`thermidor update {service}` tries again")),
         ),
         (UpdateEnd::WentBack, None) => (
             format!(
-                "{service} went back to the version and the data from before its update: {why}. If files were written \
+                "{service} went back to the version and the data from before its update: {reason}. If files were written \
                  while the new version ran, they are in `.thermidor-before` in its volume"
             ),
             Some(format!("`thermidor status` says how to get them{again}")),
         ),
-        (UpdateEnd::StaysNew, Some(_)) => (format!("{service} stays on the new image: {why}"), None),
+        (UpdateEnd::StaysNew, Some(_)) => (format!("{service} stays on the new image: {reason}"), None),
         (UpdateEnd::StaysNew, None) if undo.is_some() => {
-            (format!("{service} stays on the new version: {why}"), undo)
+            (format!("{service} stays on the new version: {reason}"), undo)
         }
         (UpdateEnd::StaysNew, None) => (
-            format!("{service} stays on the new version, with its present data: {why}"),
+            format!("{service} stays on the new version, with its present data: {reason}"),
             Some(format!(
                 "restoring a backup from before the update brings back the old version too: `thermidor backup ls \
                  {service}` lists them"

@@ -255,8 +255,8 @@ fn an_address_that_cannot_be_added_is_not_held_and_the_advice_is_accepted() {
     };
     assert_eq!(status(None).address.unwrap().holder.as_deref(), Some("salon"));
 
-    let why = AddressError::NoInterface { ip: "10.99.0.50".parse().unwrap(), prefix: 24 };
-    let home = status(Some(why.to_string()));
+    let reason = AddressError::NoInterface { ip: "10.99.0.50".parse().unwrap(), prefix: 24 };
+    let home = status(Some(reason.to_string()));
     let warning = "the address 10.99.0.50/24 is not there: salon (10.0.0.1) can't add it: no interface has an address \
                    in the network of 10.99.0.50/24: give `address:` in home.yaml an unused address of the radiators' \
                    network, or take it out, with `thermidor edit`";

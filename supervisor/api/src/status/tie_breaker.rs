@@ -14,7 +14,8 @@ pub struct TieBreakerStatus {
     pub armed: bool,
     /// Why it is not armed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub why: Option<String>,
+    #[serde(rename = "why")]
+    pub reason: Option<String>,
     /// It is not armed, and the home is working on that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub arming: bool,
@@ -23,7 +24,7 @@ pub struct TieBreakerStatus {
 impl TieBreakerStatus {
     pub(super) fn of(state: &State, leader: Option<&LeaderView>) -> Option<Self> {
         let place = state.spec()?.tie_breaker.as_ref()?;
-        let (why, arming) = match leader.map(|leader| (leader, &leader.tie_breaker)) {
+        let (reason, arming) = match leader.map(|leader| (leader, &leader.tie_breaker)) {
             None => (Some("the home has no leader".to_owned()), false),
             // The leader has not yet looked at this declaration.
             Some((_, None)) => (Some(unarmed_text(state, place, &Unarmed::Arming)), true),
@@ -33,15 +34,15 @@ impl TieBreakerStatus {
                 (Some(unarmed_text(state, place, reason)), arming)
             }
         };
-        Some(Self { place: place.to_string(), armed: why.is_none(), why, arming })
+        Some(Self { place: place.to_string(), armed: reason.is_none(), reason, arming })
     }
 }
 
 fn unarmed_text(state: &State, place: &HomeName, reason: &Unarmed) -> String {
     match reason {
-        Unarmed::NoPlace => {
-            state.no_backups_reason(place).map_or_else(|| format!("{place} can't be used"), |(why, _)| why)
-        }
+        Unarmed::NoPlace => state
+            .no_backups_reason(place)
+            .map_or_else(|| format!("{place} can't be used"), |(reason, _)| reason),
         Unarmed::Upgrading => "an upgrade is being prepared".to_owned(),
         Unarmed::NotTwo => "it serves only while exactly two radiators are on".to_owned(),
         Unarmed::LacksData(node) => {

@@ -559,7 +559,7 @@ fn a_channel_through_the_home_itself_does_not_count() {
 fn one_cause_is_one_problem_and_its_consequences_keep_their_entries() {
     let (state, mut view) = healthy();
     let about_cave = ProblemSubject::Radiator { name: "cave".into() };
-    let step = |why| Problem::new(ProblemCode::StepFailed, format!("mail: {why}")).about(&mail());
+    let step = |reason| Problem::new(ProblemCode::StepFailed, format!("mail: {reason}")).about(&mail());
     view.reports
         .get_mut(&3)
         .unwrap()

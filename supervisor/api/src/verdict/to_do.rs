@@ -185,8 +185,8 @@ fn no_failover(home: &HomeStatus) -> Option<Problem> {
     let hint = match heating {
         ..2 if !off.is_empty() => "switch radiators on again when you need failover".to_owned(),
         ..2 => "failover takes at least two radiators, so add one: `thermidor invite`".to_owned(),
-        _ => match home.tie_breaker.as_ref().and_then(|tie| tie.why.as_ref()) {
-            Some(why) => format!("the tie-breaker is not armed: {why}"),
+        _ => match home.tie_breaker.as_ref().and_then(|tie| tie.reason.as_ref()) {
+            Some(reason) => format!("the tie-breaker is not armed: {reason}"),
             None => "run `thermidor add tie-breaker`, or let a third machine with Debian vote, such as a Raspberry \
                      Pi: `thermidor invite --witness`"
                 .to_owned(),

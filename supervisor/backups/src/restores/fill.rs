@@ -105,7 +105,7 @@ impl Restores {
         }
 
         let mut remarks_to_add = Vec::from_iter(skipped.iter().map(|(place, reason)| {
-            Remark::FolderSkipped { folder: place.root.display().to_string(), why: *reason }
+            Remark::FolderSkipped { folder: place.root.display().to_string(), reason: *reason }
         }));
         remarks_to_add.extend(image_remarks);
         if !left_out.is_empty() {

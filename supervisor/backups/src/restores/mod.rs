@@ -203,7 +203,7 @@ impl Restores {
             }
             Err(ref e)
                 if !stage.holds_service()
-                    && let Some(MissingPath { why: reason, .. }) = e.downcast_ref() =>
+                    && let Some(MissingPath { reason, .. }) = e.downcast_ref() =>
             {
                 info!(%service, "its restore ends: {e:#}");
                 RestoreOrder::Impossible { number, reason: reason.clone() }

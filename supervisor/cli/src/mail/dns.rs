@@ -297,14 +297,14 @@ mail.example.org. 300 IN A 192.0.2.1
     #[test]
     fn a_dead_resolver_is_named_once_and_nothing_counts_as_checked() {
         use thermidor_model::mail::findings::{of_domain_list, of_registration};
-        let why = "the name server is silent";
-        let mut all = of_registration("example.org", &Err(Unseen::failed(why)), 0);
+        let reason = "the name server is silent";
+        let mut all = of_registration("example.org", &Err(Unseen::failed(reason)), 0);
         all.extend(
             ["a.example", "b.example"]
-                .map(|list| of_domain_list("example.org", list, &Err(Unseen::failed(why)))),
+                .map(|list| of_domain_list("example.org", list, &Err(Unseen::failed(reason)))),
         );
         let shown = paragraphs(&all).concat();
-        assert!(shown.matches(why).count() == 1 && shown.contains("(3 more"), "{shown}");
+        assert!(shown.matches(reason).count() == 1 && shown.contains("(3 more"), "{shown}");
         assert!(all.iter().all(is_inconclusive));
         assert!(!of_registration("example.org", &Ok((Some(0), None)), 0).iter().any(is_inconclusive));
     }

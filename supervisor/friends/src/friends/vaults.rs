@@ -190,8 +190,8 @@ pub enum VaultUnknown {
     NotRunning(ServiceName),
     #[error("{0}")]
     Here(StatusError),
-    #[error("{radiator} runs {vault} but does not answer: {why}")]
-    Elsewhere { radiator: String, vault: ServiceName, why: MemberError },
+    #[error("{radiator} runs {vault} but does not answer: {reason}")]
+    Elsewhere { radiator: String, vault: ServiceName, reason: MemberError },
 }
 
 /// Handles another member's request for the status of a vault.
@@ -215,10 +215,10 @@ pub async fn vault_status(node: &Node, paths: &Paths, state: &State) -> Option<R
     }
 
     let status = call(node, active, &ShowVault(name.clone()), CALL_TIMEOUT).await;
-    Some(status.map_err(|why| VaultUnknown::Elsewhere {
+    Some(status.map_err(|reason| VaultUnknown::Elsewhere {
         radiator: state.name_of(active),
         vault: name.clone(),
-        why,
+        reason,
     }))
 }
 

@@ -465,11 +465,11 @@ impl Guard {
                     }
                 }
             }
-            Err(why) => {
+            Err(reason) => {
                 if self.leader_error.is_none() {
-                    tracing::warn!(%why, "no leader answers");
+                    tracing::warn!(%reason, "no leader answers");
                 }
-                self.leader_error = Some(why);
+                self.leader_error = Some(reason);
             }
         }
     }
@@ -487,8 +487,8 @@ impl Guard {
                     tracing::warn!(%right, epoch, "pausing it, because its lease was not renewed");
                     continue;
                 }
-                HolderAction::Fence { right, epoch, reason: why } => {
-                    tracing::warn!(%right, epoch, why, "fencing a lost lease");
+                HolderAction::Fence { right, epoch, reason } => {
+                    tracing::warn!(%right, epoch, reason, "fencing a lost lease");
                     (right, PageLease { epoch: *epoch, until_ns: 0 })
                 }
             };
@@ -552,9 +552,9 @@ impl Guard {
             }
             Err(e) => {
                 // The lease is not given back: the leader waits until it ends. The next sweep tries again.
-                let why = chain(&e);
-                tracing::error!(%service, epoch, %why, "can't kill the service, trying again");
-                self.kill_error = Some(format!("{service}: {why}"));
+                let reason = chain(&e);
+                tracing::error!(%service, epoch, %reason, "can't kill the service, trying again");
+                self.kill_error = Some(format!("{service}: {reason}"));
             }
         }
     }
@@ -604,11 +604,11 @@ impl Guard {
                     self.is_request_due = true;
                 }
             }
-            AddressStatus::Failed(why) => {
-                if self.address_error.as_ref() != Some(&why) {
-                    tracing::warn!(%why, "can't add or remove the floating address");
+            AddressStatus::Failed(reason) => {
+                if self.address_error.as_ref() != Some(&reason) {
+                    tracing::warn!(%reason, "can't add or remove the floating address");
                 }
-                self.address_error = Some(why);
+                self.address_error = Some(reason);
             }
         }
     }
@@ -743,7 +743,7 @@ impl Guard {
         };
 
         let problems = [&self.kill_error, &self.address_error];
-        let leader_error = self.leader_error.as_ref().map(|why| format!("no leader answers: {why}"));
+        let leader_error = self.leader_error.as_ref().map(|reason| format!("no leader answers: {reason}"));
         StatusReply {
             leases: self.holder.scopes().filter_map(lease).collect(),
             paused: self

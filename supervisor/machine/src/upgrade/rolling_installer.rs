@@ -39,11 +39,11 @@ pub fn publish(paths: &Paths, switch: &SwitchRecord) -> Result<()> {
 
     match &switch.progress.phase {
         Phase::Done => return Ok(remove_if_there(&path(paths)).map(drop)?),
-        Phase::Failed { why } if !switch.reported => {
+        Phase::Failed { reason } if !switch.reported => {
             let failure = Installation {
                 version: switch.progress.release.to_string(),
                 previous: switch.previous.clone().unwrap_or_else(|| "the previous version".into()),
-                stage: InstallationStage::RolledBack { why: why.clone() },
+                stage: InstallationStage::RolledBack { reason: reason.clone() },
             };
             write(paths, failure, false)?;
             // If this fails the record stays, and the daemon reports it later.

@@ -45,10 +45,10 @@ pub fn stage(paths: &Paths, arrival: Arrival) -> Result<bool> {
 }
 
 /// Records that a program can't be staged, so that the command and a notification say so.
-pub fn reject(paths: &Paths, arrival: Arrival, why: String) -> Result<()> {
+pub fn reject(paths: &Paths, arrival: Arrival, reason: String) -> Result<()> {
     withdraw(paths)?;
     let mut record = new_record(paths, arrival)?;
-    record.progress.phase = Phase::Failed { why };
+    record.progress.phase = Phase::Failed { reason };
     record.write(paths)
 }
 
@@ -107,7 +107,7 @@ pub fn withdraw(paths: &Paths) -> Result<()> {
         if record.progress.phase == Phase::Stopping {
             start_stopped_services(paths, &record);
         }
-        record.progress.phase = Phase::Failed { why: "it was replaced by another one".into() };
+        record.progress.phase = Phase::Failed { reason: "it was replaced by another one".into() };
         record.reported = true;
         record.write(paths)?;
         rolling_installer::publish(paths, &record)?;

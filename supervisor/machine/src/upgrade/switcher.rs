@@ -206,8 +206,8 @@ impl Switcher<'_> {
     }
 
     /// Begins the return to the previous version, which must come back even if the disk is too full for the record.
-    fn give_up(&mut self, why: String) {
-        let phase = Phase::Returning { why };
+    fn give_up(&mut self, reason: String) {
+        let phase = Phase::Returning { reason };
         if let Err(e) = self.enter(phase.clone()) {
             warn!("{e:#}");
             let mut next = self.record.clone();
@@ -218,7 +218,7 @@ impl Switcher<'_> {
 
     /// Ends a switch that has changed nothing.
     fn fail(&mut self, error: &anyhow::Error) -> Result<()> {
-        self.enter(Phase::Failed { why: format!("{error:#}") })
+        self.enter(Phase::Failed { reason: format!("{error:#}") })
     }
 
     fn adopt(&mut self, next: SwitchRecord) {
@@ -354,7 +354,7 @@ impl Switcher<'_> {
         self.record.services.clear();
 
         match self.record.progress.phase.failure() {
-            Some(why) => self.enter(Phase::Failed { why: why.to_owned() })?,
+            Some(reason) => self.enter(Phase::Failed { reason: reason.to_owned() })?,
             None => {
                 if let Err(e) = self.keep_package(observed) {
                     warn!("can't keep the package for the members that are off: {e:#}");

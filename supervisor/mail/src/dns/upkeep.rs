@@ -144,8 +144,8 @@ async fn maintain(
             Err(e) => Some(WriteFailure::Failed { error: e.text }),
         };
         *memory = match &failure {
-            Some(why) => {
-                warn!(%service, ?why, "can't write its DNS records");
+            Some(reason) => {
+                warn!(%service, ?reason, "can't write its DNS records");
                 WriteMemory { written: None, failures: memory.failures.saturating_add(1) }
             }
             None => WriteMemory { written: goal(&dns), failures: 0 },

@@ -36,9 +36,9 @@ pub fn access(
 #[derive(Debug, thiserror::Error)]
 pub enum LoginError {
     #[error(
-        "the certificate of {host} {why}; starting the import again, without `--certificate`, shows it and asks about it"
+        "the certificate of {host} {reason}; starting the import again, without `--certificate`, shows it and asks about it"
     )]
-    Untrusted { host: String, why: Distrust },
+    Untrusted { host: String, reason: Distrust },
     #[error(transparent)]
     OnlyOauth(ImportError),
     /// With [`ImportError::Refused`], the server does not accept the user and password.
@@ -60,7 +60,7 @@ pub async fn log_in(source: &ImportSource, password: &str) -> Result<ImapSession
 
     let connected = ImapSession::connect(host, *port, host, tls.into()).await;
     let mut session = connected.map_err(|error| match check.refused() {
-        Some(refused) => LoginError::Untrusted { host: host.clone(), why: refused.reason },
+        Some(refused) => LoginError::Untrusted { host: host.clone(), reason: refused.reason },
         None => error.into(),
     })?;
     match session.log_in(user, password).await {

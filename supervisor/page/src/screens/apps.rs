@@ -216,7 +216,7 @@ fn volumes(scene: &Scene<'_>, line: &ServiceLine) -> Html {
                             dd {
                                 @match &replica.state {
                                     thermidor_api::states::ReplicaCondition::NotHeard => "no answer",
-                                    thermidor_api::states::ReplicaCondition::Failed(why) => { "failed: " (why) }
+                                    thermidor_api::states::ReplicaCondition::Failed(reason) => { "failed: " (reason) }
                                     _ if replica.in_sync => { "current, " (bytes(replica.used_bytes)) " of " (bytes(volume.size_bytes)) }
                                     _ => "catching up",
                                 }

@@ -42,8 +42,8 @@ fn last_test(scene: &Scene<'_>, row: &BackupRow) -> Html {
                 span {
                     "Test restore of " (row.line.subject) ", " (when) ": "
                     @match &test.failure {
-                        Some(why) if is_bad => { b { "failed" } ": " (why) }
-                        Some(why) => { "inconclusive: " (why) }
+                        Some(reason) if is_bad => { b { "failed" } ": " (reason) }
+                        Some(reason) => { "inconclusive: " (reason) }
                         None => (test.text),
                     }
                 }
@@ -126,7 +126,7 @@ fn subject(scene: &Scene<'_>, rows: &[BackupRow]) -> Html {
                                 b { (row.line.friend) }
                                 small { "Made: " (scene.when(row.line.made_ms)) ". Read back: " (scene.when(row.line.proved_ms)) "." }
                                 @if row.line.is_partial() { small.bad { b { "Partial" } ": it lacks " (row.line.missing.join(" and ")) } }
-                                @if let Some(why) = &row.line.failure { small.bad { b { "Failing" } ": " (why) } }
+                                @if let Some(reason) = &row.line.failure { small.bad { b { "Failing" } ": " (reason) } }
                             }
                             (bars(row.days))
                         }

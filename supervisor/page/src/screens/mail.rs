@@ -141,7 +141,7 @@ fn delivery(scene: &Scene<'_>, mailbox: &MailboxView, queue: &Loaded<MailQueue>)
                         @for message in queue.messages.iter().take(QUEUED_MAX) {
                             li { span {
                                 "From " (message.sender) ", " (scene.when(Some(message.arrived_ms)))
-                                @for to in &message.recipients { small { "To " (to.address) @if let Some(why) = &to.delay_reason { ": " (why) } } }
+                                @for to in &message.recipients { small { "To " (to.address) @if let Some(reason) = &to.delay_reason { ": " (reason) } } }
                             } }
                         }
                     }

@@ -353,7 +353,8 @@ fn the_family_is_told_whether_the_tie_breaker_protects_the_home() {
     let card = |armed: bool, language| {
         let mut home = states::all().into_iter().find(|home| home.name == "restore").unwrap();
         let status = &mut home.view.status;
-        status.tie_breaker = Some(TieBreakerStatus { place: "nas".into(), armed, why: None, arming: false });
+        status.tie_breaker =
+            Some(TieBreakerStatus { place: "nas".into(), armed, reason: None, arming: false });
         status.address = Some(AddressLine { address: "192.0.2.9/24".into(), holder: None, trouble: None });
         status.problems.clear();
         for line in &mut status.services {

@@ -338,7 +338,7 @@ mod tests {
         home.apply(declare(&home.state(), parsed(NOTES))).await;
         let mut state = State::clone(&home.state());
         let me = home.node.id();
-        for (holder, driver, why) in [
+        for (holder, driver, reason) in [
             (me + 1, VolumeDriver::Replicated, "no up-to-date copy"),
             (me, VolumeDriver::Local, "stop notes"),
         ] {
@@ -348,8 +348,8 @@ mod tests {
             volume.in_sync = [holder].into();
             volume.driver = driver;
             assert!(
-                specs.export_plan(&state, &notes).await.is_err_and(|e| e.to_string().contains(why)),
-                "{why}"
+                specs.export_plan(&state, &notes).await.is_err_and(|e| e.to_string().contains(reason)),
+                "{reason}"
             );
         }
 
@@ -398,11 +398,11 @@ mod tests {
             applied: Some(AppliedChange { images: vec![], rolls_back: true, former: Some(Box::new(former)) }),
         };
 
-        for (stage, why) in [(UpdateStage::Swapping, "is put back"), (UpdateStage::Fetching, "--cancel")] {
+        for (stage, reason) in [(UpdateStage::Swapping, "is put back"), (UpdateStage::Fetching, "--cancel")] {
             updating.updates.insert(notes.clone(), Update { stage, ..update.clone() });
             assert!(
-                specs.export_plan(&updating, &notes).await.is_err_and(|e| e.to_string().contains(why)),
-                "{why}"
+                specs.export_plan(&updating, &notes).await.is_err_and(|e| e.to_string().contains(reason)),
+                "{reason}"
             );
         }
         let image = &specs.removed_after(&updating, &without)[&notes].app.parts["notes"].image;

@@ -161,7 +161,7 @@ mod tests {
         assert_eq!(watched.watch.fell_silent(), Some(watched.now - Duration::from_secs(19)));
         assert_eq!((watched.pass(1, Some(0), 1), watched.watch.fell_silent()), (None, None));
         assert!(
-            matches!(watched.pass(20, None, 0), Some(NoAnswer::Fallen(why)) if why.contains("nothing listens"))
+            matches!(watched.pass(20, None, 0), Some(NoAnswer::Fallen(reason)) if reason.contains("nothing listens"))
         );
     }
 

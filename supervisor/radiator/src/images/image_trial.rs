@@ -30,7 +30,8 @@ pub struct ImageTrial {
 struct ImageFailure {
     /// The image's name with its version, so that another build gets its own chance.
     reference: String,
-    why: String,
+    #[serde(rename = "why")]
+    reason: String,
     /// Whether the previous image has worked since.
     is_confirmed: bool,
 }
@@ -50,7 +51,7 @@ impl ImageTrial {
     /// Returns why the previous image runs in place of the wanted one, or `None` if it does not.
     pub fn rejection_reason(&self, wanted: &ImageSource) -> Option<&str> {
         let failure = self.failure.as_ref().filter(|failure| failure.reference == wanted.reference());
-        failure.map(|failure| failure.why.as_str())
+        failure.map(|failure| failure.reason.as_str())
     }
 
     /// Returns the trial after a finding about a container that has been watched for so long, or `None` if the new
@@ -59,8 +60,8 @@ impl ImageTrial {
         let reference = wanted.reference();
         match (self.failure.clone().filter(|failure| failure.reference == reference), finding) {
             (None, TrialFinding::Works) => return None,
-            (None, TrialFinding::Fails(why)) if watched >= self.retry_delay() => {
-                self.failure = Some(ImageFailure { reference, why, is_confirmed: false });
+            (None, TrialFinding::Fails(reason)) if watched >= self.retry_delay() => {
+                self.failure = Some(ImageFailure { reference, reason, is_confirmed: false });
             }
             (Some(failure), TrialFinding::Works) => {
                 self.failure = Some(ImageFailure { is_confirmed: true, ..failure });

@@ -70,16 +70,16 @@ impl BlockedPorts {
 }
 
 /// The problem of a port that a service publishes, and that is not open.
-fn port_problem(state: &State, service: &ServiceName, kind: PortKind, port: u16, why: &str) -> Problem {
+fn port_problem(state: &State, service: &ServiceName, kind: PortKind, port: u16, reason: &str) -> Problem {
     let udp = if kind == PortKind::Udp { "/udp" } else { "" };
     let awaits_import = needs_import(&state.awaited_contents(service));
-    let why = if awaits_import {
+    let reason = if awaits_import {
         format!("its project may have it until `thermidor import {service}` stops that")
     } else {
-        why.to_owned()
+        reason.to_owned()
     };
 
-    let text = format!("port {port}{udp} of {service} is not open: {why}");
+    let text = format!("port {port}{udp} of {service} is not open: {reason}");
     let problem = Problem::new(ProblemCode::PortBlocked, text);
     if awaits_import {
         problem.with_hint(format!("leave the project running, and run `thermidor import {service}`"))
@@ -93,7 +93,7 @@ fn port_problem(state: &State, service: &ServiceName, kind: PortKind, port: u16,
 fn in_family_of_address(failed: &BTreeMap<SocketAddr, String>, state: &State) -> BTreeMap<u16, String> {
     let is_ipv6 = state.spec().and_then(|spec| spec.address).is_some_and(|address| address.ip.is_ipv6());
     let failed = failed.iter().filter(|(at, _)| at.is_ipv6() == is_ipv6);
-    failed.map(|(at, why)| (at.port(), why.clone())).collect()
+    failed.map(|(at, reason)| (at.port(), reason.clone())).collect()
 }
 
 fn publisher(state: &State, kind: PortKind, port: u16) -> Option<&ServiceName> {
@@ -104,7 +104,7 @@ fn publisher(state: &State, kind: PortKind, port: u16) -> Option<&ServiceName> {
 }
 
 /// The problem of a port that is not for clients.
-fn unpublished_port_problem(state: &State, kind: PortKind, port: u16, why: &str) -> Option<Problem> {
+fn unpublished_port_problem(state: &State, kind: PortKind, port: u16, reason: &str) -> Option<Problem> {
     let has_it = |name: &&ServiceName| {
         state
             .declared_app(name)
@@ -114,7 +114,7 @@ fn unpublished_port_problem(state: &State, kind: PortKind, port: u16, why: &str)
         && kind == PortKind::Tcp
     {
         let text = format!(
-            "port {port} of {app} is not open on 127.0.0.1: {why}; the app's `ports: {{ {port}: none }}` leaves it out"
+            "port {port} of {app} is not open on 127.0.0.1: {reason}; the app's `ports: {{ {port}: none }}` leaves it out"
         );
         // Most apps work without it.
         return Some(Problem {
@@ -129,7 +129,7 @@ fn unpublished_port_problem(state: &State, kind: PortKind, port: u16, why: &str)
         _ if port == TUNNEL_PORT => "other radiators forward connections".to_owned(),
         _ => format!("the web server reaches {}", publisher(state, PortKind::Inner, port)?),
     };
-    let text = format!("port {port}, over which {purpose}, is not open: {why}");
+    let text = format!("port {port}, over which {purpose}, is not open: {reason}");
     Some(Problem::new(ProblemCode::PortBlocked, text))
 }
 
@@ -164,8 +164,8 @@ mod tests {
         done(&mut state, declared);
 
         if !failed.is_empty() {
-            let why = "exim4 (process 812) uses it".to_string();
-            let failed = failed.iter().map(|ip| (format!("{ip}:{PORT}").parse().unwrap(), why.clone()));
+            let reason = "exim4 (process 812) uses it".to_string();
+            let failed = failed.iter().map(|ip| (format!("{ip}:{PORT}").parse().unwrap(), reason.clone()));
             let status = IngressStatus { failed: failed.collect(), ..IngressStatus::default() };
             std::fs::write(dir.path().join(STATUS_FILE), serde_json::to_vec(&status).unwrap()).unwrap();
         }

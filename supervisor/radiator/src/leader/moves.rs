@@ -33,15 +33,15 @@ impl Leader {
             let to = member(&state, radiator)?;
             let warnings = match observed.and_then(|seen| move_obstacle(&state, &seen, now(), &service, to)) {
                 None => Vec::new(),
-                Some(MoveObstacle::Image(why)) => {
-                    vec![format!("{service} moves only when {radiator} is ready: {why}")]
+                Some(MoveObstacle::Image(reason)) => {
+                    vec![format!("{service} moves only when {radiator} is ready: {reason}")]
                 }
                 Some(MoveObstacle::Passing { .. }) if began.elapsed() < OBSTACLE_TIMEOUT => {
                     tokio::time::sleep(POLL_INTERVAL).await;
                     continue;
                 }
-                Some(MoveObstacle::Passing { why, hint } | MoveObstacle::Lasting { why, hint }) => {
-                    let refused = CommandError::new(format!("{service} can't move to {radiator}: {why}"));
+                Some(MoveObstacle::Passing { reason, hint } | MoveObstacle::Lasting { reason, hint }) => {
+                    let refused = CommandError::new(format!("{service} can't move to {radiator}: {reason}"));
                     return Err(refused.with_hint(hint));
                 }
             };

@@ -111,7 +111,7 @@ async fn open<'a>(
     let mut states = node.state();
     let place = |state: &State| state.services.get(service).and_then(|it| Some((it.active?, it.epoch)));
     let mut view_due = began;
-    let mut reason = None;
+    let mut explanation = None;
 
     loop {
         let state = states.borrow_and_update();
@@ -123,7 +123,7 @@ async fn open<'a>(
             Some(placement) if state.services[service].phase == Phase::Run => Some(placement),
             _ => None,
         };
-        let why = match placement {
+        let reason = match placement {
             Some((active, _)) => {
                 let session = RemoteSession { node, active, number: rand::random() };
                 let has_left = async { states.wait_for(|now| place(now) != place(&state)).await.is_ok() };
@@ -131,8 +131,8 @@ async fn open<'a>(
                     response = session.request(StreamMessage::Open(order.clone().into()), START_TIMEOUT) => response?,
                     _ = has_left => bail!("{service} has left {} while the command was starting", state.name_of(active)),
                 };
-                let StreamMessage::Waits(why) = response else { return Ok(session) };
-                Some(why)
+                let StreamMessage::Waits(reason) = response else { return Ok(session) };
+                Some(reason)
             }
             None if order.place == CommandPlace::Exec => {
                 bail!(CommandError::advised(
@@ -147,24 +147,25 @@ async fn open<'a>(
         // The leader's view explains the wait, and shows whether waiting is of any use.
         let trusts_reports = began.elapsed() >= slowness::stretched(STALE_REPORT_WINDOW);
         let mut cause = None;
-        if (why.is_none() || trusts_reports) && Instant::now() >= view_due {
+        if (reason.is_none() || trusts_reports) && Instant::now() >= view_due {
             let view = leader.query_view().await;
             view_due = Instant::now() + VIEW_POLL_INTERVAL;
-            reason = view.as_ref().and_then(|view| Some(view.reasons.get(service)?.sentence.clone()));
+            explanation = view.as_ref().and_then(|view| Some(view.reasons.get(service)?.sentence.clone()));
             if trusts_reports && let Some(view) = view {
                 cause = preparation_error(&view, &state, service);
             }
         }
 
-        let why = why.or_else(|| reason.clone()).unwrap_or_else(|| "the home has no leader".into());
+        let reason =
+            reason.or_else(|| explanation.clone()).unwrap_or_else(|| "the home has no leader".into());
         if cause.is_some() || began.elapsed() >= START_TIMEOUT {
-            let why = cause.unwrap_or(why);
+            let reason = cause.unwrap_or(reason);
             bail!(
-                CommandError::new(format!("the command has not started: {why}"))
+                CommandError::new(format!("the command has not started: {reason}"))
                     .with_hint(format!("see `thermidor explain {service}`"))
             );
         }
-        send_message(caller, &StreamMessage::Waits(why)).await?;
+        send_message(caller, &StreamMessage::Waits(reason)).await?;
         sleep(START_RETRY_DELAY).await;
     }
 }
@@ -175,8 +176,8 @@ fn preparation_error(view: &LeaderView, state: &State, app: &ServiceName) -> Opt
     let holders = state.members_with_data(app);
     let reports = view.reports.iter().filter(|(node, _)| holders.is_empty() || holders.contains(*node));
     for readiness in reports.filter_map(|(_, report)| report.images.get(app)) {
-        let Readiness::Failed(why) = readiness else { return None };
-        cause = Some(why.in_full());
+        let Readiness::Failed(reason) = readiness else { return None };
+        cause = Some(reason.in_full());
     }
     cause
 }

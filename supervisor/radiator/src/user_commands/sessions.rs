@@ -165,7 +165,7 @@ impl CommandSessions {
         let stop_count = self.stop_count(&order.service);
         let AttachedCommand { id, input, output } = match start(&self.containers, &order).await? {
             CommandStart::Started(attached) => attached,
-            CommandStart::Waits(why) => return Ok(StreamMessage::Waits(why)),
+            CommandStart::Waits(reason) => return Ok(StreamMessage::Waits(reason)),
         };
 
         let (typed, to_write) = mpsc::channel(QUEUE_MAX);

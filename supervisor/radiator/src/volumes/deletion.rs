@@ -140,7 +140,7 @@ async fn remove_image(node: &Node, paths: &Paths, removed: &RemovedImage) -> any
     let RemovedImage { volume, node: holder, id, .. } = removed.clone();
     let command = Command::ImageRemoved { volume, node: holder, id };
     match node.propose(command, within(COMMAND_TIMEOUT)).await? {
-        Outcome::Refused(why) if why.is_stale() => Ok(()),
+        Outcome::Refused(reason) if reason.is_stale() => Ok(()),
         Outcome::Refused(refusal) => anyhow::bail!("{refusal}"),
         _ => {
             info!(volume = %removed.volume, "deleted the image of a removed volume");

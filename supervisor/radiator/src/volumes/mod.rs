@@ -83,7 +83,7 @@ impl VolumeError {
         matches!(
             self,
             Self::Folder(FolderError::Spent { .. })
-                | Self::Process(ControlError::Refused { why: Refused::SpentEpoch { .. }, .. })
+                | Self::Process(ControlError::Refused { reason: Refused::SpentEpoch { .. }, .. })
         )
     }
 }
@@ -498,7 +498,7 @@ pub enum OrderError {
 impl From<ControlError> for OrderError {
     fn from(error: ControlError) -> Self {
         match error {
-            ControlError::Refused { why, .. } => Self::Refused(why),
+            ControlError::Refused { reason, .. } => Self::Refused(reason),
             other => Self::Unreached(other),
         }
     }

@@ -32,8 +32,8 @@ pub async fn handle(paths: &Paths, TrimVolume(volume): TrimVolume) -> Result<u64
 pub async fn trim(node: &Node, state: &State, volume: &VolumeName) -> Result<Trimmed, CommandError> {
     let record = find_volume(state, volume)?;
     if record.driver.is_folder() {
-        let why = format!("{volume} is {}: deleting a file there frees its space at once", record.driver);
-        return Err(CommandError::new(why));
+        let reason = format!("{volume} is {}: deleting a file there frees its space at once", record.driver);
+        return Err(CommandError::new(reason));
     }
     let Some(active) = record.active else {
         return Err(CommandError::advised(

@@ -97,8 +97,8 @@ impl Updates {
 
         let state = states.borrow();
         let Some(options) = state.nightly_update(app, offer.changes, unix_ms()) else { return Ok(()) };
-        if let Some(why) = self.without_snapshot(&state, app) {
-            return Err(NightlyObstacle::NoRollback(why));
+        if let Some(reason) = self.without_snapshot(&state, app) {
+            return Err(NightlyObstacle::NoRollback(reason));
         }
         self.order(app, UpdateOrder::Begin { options }).await.map_err(|e| match e.refusal {
             Some(refusal) => NightlyObstacle::Refused(*refusal),

@@ -250,7 +250,7 @@ impl Upgrades {
 
         let error = match &record.progress.phase {
             Phase::Done => None,
-            Phase::Failed { why } => Some(why.clone()),
+            Phase::Failed { reason } => Some(reason.clone()),
             _ => return Ok(()),
         };
 
@@ -270,7 +270,7 @@ impl Upgrades {
         if let Some(order) = InstallOrder::read(paths)? {
             if let Err(e) = dpkg::install(&record::new_package(paths)) {
                 self.reject(&order, &e)
-                    .unwrap_or_else(|why| warn!("can't record that apt has failed ({e:#}): {why:#}"));
+                    .unwrap_or_else(|reason| warn!("can't record that apt has failed ({e:#}): {reason:#}"));
             }
             remove_if_there(&InstallOrder::path(paths))?;
             remove_if_there(&record::new_package(paths))?;

@@ -134,7 +134,7 @@ fn the_place_is_away(home: &mut Home, pair: Pair) -> Result<()> {
     home.lab.cut_all("nas")?;
     let is_disarmed = |status: &Status| !status.is_armed() && serves_alone(status, MAIL, pair.active);
     let status = home.wait(ARMING_TIMEOUT_S, "the tie-breaker to disarm", is_disarmed)?;
-    ensure!(status.tie_breaker.is_some_and(|it| it.why.is_some()), "`status` gives no reason");
+    ensure!(status.tie_breaker.is_some_and(|it| it.reason.is_some()), "`status` gives no reason");
 
     Ok(home.lab.radiator(pair.idle)?.power_off()?)
 }

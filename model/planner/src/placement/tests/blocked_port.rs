@@ -117,7 +117,9 @@ fn a_move_to_a_blocked_port_waits_and_is_then_refused() {
     home.apply(Command::RequestMove { service: mail(), to: BUREAU });
     home.run(PORT_BLOCKED_TIMEOUT_MS + 1_000);
     assert_eq!((home.active(), home.state.services[&mail()].requested_move), (Some(SALON), None));
-    assert!(matches!(obstacle(&home), Some(MoveObstacle::Lasting { why, .. }) if why.contains("exim4")));
+    assert!(
+        matches!(obstacle(&home), Some(MoveObstacle::Lasting { reason, .. }) if reason.contains("exim4"))
+    );
 }
 
 #[test]

@@ -406,11 +406,11 @@ fn a_requested_move_is_carried_out_postponed_or_given_up() {
 
     home.images.insert(CAVE, Readiness::Failed("no such image".into()));
     home.observe();
-    let why = "mail can't move to cave: no such image";
+    let refusal = "mail can't move to cave: no such image";
     let hindrance = Hindrance::ImageFailed { error: "no such image".into() };
     let forget = Command::ForgetMoveRequest { service: mail(), to: CAVE, hindrance: Some(hindrance.clone()) };
     assert_eq!(home.commands(), vec![forget.clone()]);
-    assert_eq!(home.sentence(), why);
+    assert_eq!(home.sentence(), refusal);
 
     // The person who asked for the move finds exactly one event about it.
     for _ in 0..2 {

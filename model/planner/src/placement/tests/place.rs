@@ -132,9 +132,9 @@ fn a_move_that_cannot_happen_has_its_reason() {
         home.observe();
         match move_obstacle(&home.state, &home.observed, home.now(), &mail(), CAVE) {
             None => "none".to_string(),
-            Some(MoveObstacle::Image(why)) => format!("image: {why}"),
-            Some(MoveObstacle::Passing { why, .. }) => format!("passing: {why}"),
-            Some(MoveObstacle::Lasting { why, .. }) => format!("lasting: {why}"),
+            Some(MoveObstacle::Image(reason)) => format!("image: {reason}"),
+            Some(MoveObstacle::Passing { reason, .. }) => format!("passing: {reason}"),
+            Some(MoveObstacle::Lasting { reason, .. }) => format!("lasting: {reason}"),
         }
     };
 

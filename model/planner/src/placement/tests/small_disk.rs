@@ -51,10 +51,10 @@ fn a_volume_gets_a_replica_where_there_is_room_for_it_and_as_soon_as_there_is() 
 
     let holders = |home: &Home| home.state.volumes[&maildir()].in_sync.iter().copied().collect::<Vec<_>>();
     assert_eq!(holders(&home), [SALON, BUREAU], "it grows while it is copied");
-    let why = "65280 MiB are needed, a sixteenth more than maildir takes, and 62464 MiB are free";
-    assert_eq!(home.words_for(CAVE), format!("its disk is too small for maildir: {why}"));
+    let reason = "65280 MiB are needed, a sixteenth more than maildir takes, and 62464 MiB are free";
+    assert_eq!(home.words_for(CAVE), format!("its disk is too small for maildir: {reason}"));
     let warning = format!(
-        "cave's disk is too small for another replica of maildir: {why}. Make room there, or lower `replicas` of \
+        "cave's disk is too small for another replica of maildir: {reason}. Make room there, or lower `replicas` of \
          maildir in home.yaml"
     );
     assert_eq!(warnings(&home), [warning]);

@@ -269,7 +269,7 @@ fn apps_that_cannot_be_together_run_apart_and_say_why() {
     confine(&mut home, "hub", "salon");
     let refused = move_obstacle(&home.state, &home.observed, home.now(), &service("films"), CAVE);
     assert!(
-        matches!(&refused, Some(MoveObstacle::Lasting { why, .. }) if why.starts_with("it moves together with hub")),
+        matches!(&refused, Some(MoveObstacle::Lasting { reason, .. }) if reason.starts_with("it moves together with hub")),
         "{refused:?}"
     );
 
@@ -313,7 +313,7 @@ fn an_app_that_lacks_something_everywhere_else_is_named_and_stops_only_for_a_pow
         home.run(2_000);
         let staying = staying_services(&home.state, &home.observed, home.now(), SALON, power_off);
         assert_eq!(Vec::from_iter(staying.iter().map(|(name, _)| name.as_str())), named);
-        assert!(staying.iter().any(|(_, why)| why.contains("/dev/ttyUSB0")), "{staying:?}");
+        assert!(staying.iter().any(|(_, reason)| reason.contains("/dev/ttyUSB0")), "{staying:?}");
 
         home.apply(Command::Off { node: SALON, off: Off { until_ms: None, power_off } });
         home.run(40_000);

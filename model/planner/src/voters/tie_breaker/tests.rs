@@ -120,8 +120,8 @@ fn each_obstacle_prevents_arming_and_disarms() {
         ("not declared", |home| home.state.declared.as_mut().unwrap().spec.tie_breaker = None, None),
     ];
 
-    for (case, change, why) in cases {
-        let status = why.map(TieStatus::Disarmed);
+    for (case, change, reason) in cases {
+        let status = reason.map(TieStatus::Disarmed);
         let mut home = TiedHome::new(2);
         change(&mut home);
         assert_eq!(tie_command(&home.state, &home.observed, 7), None, "{case}");

@@ -8,14 +8,17 @@ use std::collections::BTreeSet;
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SpotCheckProgress {
     /// How many spot checks were asked for in this epoch.
-    pub asked: u64,
+    pub requested: u64,
     /// Extents that are still to be compared or repaired.
     pub extents_left: u64,
 }
 
 impl Primary {
     pub fn spot_check_progress(&self) -> SpotCheckProgress {
-        SpotCheckProgress { asked: self.scrub.spot_checks, extents_left: self.scrub.suspects.len() as u64 }
+        SpotCheckProgress {
+            requested: self.scrub.spot_checks,
+            extents_left: self.scrub.suspects.len() as u64,
+        }
     }
 
     pub(in crate::primary) fn begin_spot_check(&mut self, extents: &BTreeSet<u64>) {

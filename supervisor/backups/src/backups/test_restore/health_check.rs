@@ -54,8 +54,8 @@ pub enum ServiceCheck {
 
 #[derive(Debug, thiserror::Error)]
 pub enum UnfitTls {
-    #[error("{hostname}: {why}")]
-    Name { hostname: String, why: InvalidDnsNameError },
+    #[error("{hostname}: {reason}")]
+    Name { hostname: String, reason: InvalidDnsNameError },
     #[error(transparent)]
     Authority(#[from] AuthorityError),
 }
@@ -64,7 +64,7 @@ impl ServiceCheck {
     /// Returns the check for a mail server of that name, whose certificate that authority has signed.
     pub fn imap(hostname: &str, authority_pem: &str) -> Result<Self, UnfitTls> {
         let name = ServerName::try_from(hostname.to_owned())
-            .map_err(|reason| UnfitTls::Name { hostname: hostname.to_owned(), why: reason })?;
+            .map_err(|reason| UnfitTls::Name { hostname: hostname.to_owned(), reason })?;
         Ok(Self::Imap { name, tls: client_config(authority_pem)? })
     }
 

@@ -42,18 +42,18 @@ const BUDGET_BYTES: u64 = 2 << 30;
 #[derive(Debug, PartialEq, Eq)]
 struct TestRestoreError {
     passes: FailureEnds,
-    why: String,
+    reason: String,
 }
 
 impl TestRestoreError {
     /// The test could not be carried out. That says nothing about the backup, and may pass by itself.
     fn inconclusive(reason: impl ToString) -> Self {
-        Self { passes: FailureEnds::ByItself, why: reason.to_string() }
+        Self { passes: FailureEnds::ByItself, reason: reason.to_string() }
     }
 
     /// The backup itself is at fault, so a person has to look into it.
     fn bad_backup(reason: impl ToString) -> Self {
-        Self { passes: FailureEnds::ByAPerson, why: reason.to_string() }
+        Self { passes: FailureEnds::ByAPerson, reason: reason.to_string() }
     }
 
     fn not_up(service: &ServiceName, waited: Duration, reason: &str) -> Self {
@@ -92,8 +92,11 @@ pub async fn run(
         Err(failed) => Err(failed),
     };
 
-    let record =
-        was.after_test_restore(test_restore, done.err().map(|failed| (failed.passes, failed.why)), unix_ms());
+    let record = was.after_test_restore(
+        test_restore,
+        done.err().map(|failed| (failed.passes, failed.reason)),
+        unix_ms(),
+    );
     if let Some(result) = record.test_restore.clone() {
         let event = BackupEvent::RestoreTested {
             subject: vault_job.subject.clone(),
@@ -119,7 +122,7 @@ async fn unless_caused_by_test<T>(
     is_recipe: bool,
     test_restore: &mut TestRestore,
 ) -> Result<T, TestRestoreError> {
-    let Err(TestRestoreError { passes: FailureEnds::ByAPerson, why: reason }) = &ran else { return ran };
+    let Err(TestRestoreError { passes: FailureEnds::ByAPerson, reason }) = &ran else { return ran };
 
     let cause = match containers.await {
         Ok(all) => all.iter().find_map(|container| container.shortage(is_recipe)).map(|it| it.to_string()),
@@ -133,7 +136,7 @@ async fn unless_caused_by_test<T>(
             let reason = format!(
                 "every file came back as it was backed up, but {reason}. A test has no network, which may be the cause"
             );
-            Err(TestRestoreError { passes: FailureEnds::ByAPerson, why: reason })
+            Err(TestRestoreError { passes: FailureEnds::ByAPerson, reason })
         }
     }
 }
@@ -408,7 +411,8 @@ mod tests {
             let error = unless_caused_by_test(ended, containers, is_recipe, &mut test).await.unwrap_err();
             assert_eq!(error.passes, FailureEnds::ByAPerson, "a person hears of it in either case");
 
-            let record = BackupRecord::default().after_test_restore(test, Some((error.passes, error.why)), 1);
+            let record =
+                BackupRecord::default().after_test_restore(test, Some((error.passes, error.reason)), 1);
             assert_eq!(record.test_restore.unwrap().is_inconclusive(), !is_recipe);
         }
     }

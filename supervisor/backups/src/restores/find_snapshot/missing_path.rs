@@ -15,19 +15,19 @@ const NAMES_MAX: usize = 30;
 
 /// There is nothing at the path or time that a person asked for. Another attempt would find the same.
 #[derive(Debug, thiserror::Error)]
-#[error("{}", Wording::of_impossible(service, why))]
+#[error("{}", Wording::of_impossible(service, reason))]
 pub struct MissingPath {
     pub service: ServiceName,
-    pub why: Impossible,
+    pub reason: Impossible,
 }
 
 impl MissingPath {
     pub fn new(service: &ServiceName, reason: Impossible) -> Self {
-        Self { service: service.clone(), why: reason }
+        Self { service: service.clone(), reason }
     }
 
     pub fn command_error(&self) -> CommandError {
-        let Wording { text, advice } = Wording::of_impossible(&self.service, &self.why);
+        let Wording { text, advice } = Wording::of_impossible(&self.service, &self.reason);
         match advice {
             Some(advice) => CommandError::advised(text, ". ", advice),
             None => CommandError::new(text),

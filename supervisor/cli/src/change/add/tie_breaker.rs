@@ -169,11 +169,11 @@ fn arming_progress(home: &HomeStatus) -> Progress {
     let Some(tie) = &home.tie_breaker else {
         return Progress::Waiting("the tie-breaker is not declared yet".into());
     };
-    let Some(why) = &tie.why else { return armed_progress(home, &tie.place) };
+    let Some(reason) = &tie.reason else { return armed_progress(home, &tie.place) };
     match home.problems.iter().find(|it| it.code == ProblemCode::TieBreakerUnarmed) {
-        _ if tie.arming || !home.quorum => Progress::Waiting(why.clone()),
+        _ if tie.arming || !home.quorum => Progress::Waiting(reason.clone()),
         Some(problem) => failed(problem),
-        None => Progress::Done(format!("{} is the tie-breaker, and is not armed now: {why}", tie.place)),
+        None => Progress::Done(format!("{} is the tie-breaker, and is not armed now: {reason}", tie.place)),
     }
 }
 
@@ -247,11 +247,15 @@ mod tests {
 
     #[test]
     fn the_wait_ends_when_the_tie_breaker_is_armed_or_will_not_be() {
-        let progress = |why: Option<&str>, is_arming, is_problem: bool| {
+        let progress = |reason: Option<&str>, is_arming, is_problem: bool| {
             let mut home = HomeStatus { quorum: true, ..HomeStatus::of(&serving_home(2, 1), None) };
-            let why = why.map(str::to_owned);
-            home.tie_breaker =
-                Some(TieBreakerStatus { place: "nas".into(), armed: why.is_none(), why, arming: is_arming });
+            let reason = reason.map(str::to_owned);
+            home.tie_breaker = Some(TieBreakerStatus {
+                place: "nas".into(),
+                armed: reason.is_none(),
+                reason,
+                arming: is_arming,
+            });
             home.add_problems(is_problem.then(|| Problem::new(ProblemCode::TieBreakerUnarmed, "it is so")));
             arming_progress(&home)
         };

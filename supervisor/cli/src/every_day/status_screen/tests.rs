@@ -177,12 +177,12 @@ fn every_screen_fits_its_terminal_and_is_as_in_the_file() {
 #[test]
 fn a_room_that_gets_no_heat_says_why() {
     use thermidor_model::heat::Activity::{OnBattery, TooHot, WindowOpen};
-    for (activity, why) in
+    for (activity, reason) in
         [(WindowOpen, "a window is open"), (TooHot, "it is too hot"), (OnBattery, "it runs on battery")]
     {
         let mut scene = Scene::new();
         scene.report(2).heat.as_mut().unwrap().activity = activity;
-        assert!(notes(&scene.home(), NOW).contains(&format!("bureau does not heat, because {why}.")));
+        assert!(notes(&scene.home(), NOW).contains(&format!("bureau does not heat, because {reason}.")));
     }
 }
 

@@ -55,8 +55,8 @@ pub fn progress(software: &Software) -> Option<Progress> {
 /// Returns the reason if the package that a member has just installed has failed there.
 pub fn failure(software: &Software) -> Option<String> {
     match software.installation.as_ref().map(|installation| &installation.stage) {
-        Some(InstallationStage::RolledBack { why } | InstallationStage::Failed { why, .. }) => {
-            Some(why.clone())
+        Some(InstallationStage::RolledBack { reason } | InstallationStage::Failed { reason, .. }) => {
+            Some(reason.clone())
         }
         _ => software.progress()?.phase.failure().map(str::to_owned),
     }
@@ -125,13 +125,13 @@ pub fn has_majority(members: &[RadiatorLine], left_out: &BTreeSet<String>) -> bo
 pub fn outcome(members: usize, known: &BTreeMap<&str, Progress>) -> Outcome {
     let any = |is_it: fn(&Phase) -> bool| known.values().any(|progress| is_it(&progress.phase));
     let failure = known.iter().find_map(|(name, progress)| match &progress.phase {
-        Phase::Failed { why } => Some(format!("version {} failed on {name} ({why})", progress.release)),
+        Phase::Failed { reason } => Some(format!("version {} failed on {name} ({reason})", progress.release)),
         _ => None,
     });
 
     match failure {
         // A member that goes back ends only when the old version has a quorum again, which settles it for all.
-        Some(why) => Outcome::Failed(why),
+        Some(reason) => Outcome::Failed(reason),
         None if any(|phase| *phase == Phase::Rehearsing) => Outcome::Building,
         None if known.len() < members || any(|phase| *phase != Phase::Done) => Outcome::Open,
         None => Outcome::Done,
@@ -154,7 +154,7 @@ impl UpgradeAction<'_> {
             Self::Lacking => "lacks the new version".into(),
             Self::UpToDate => "up to date".into(),
             Self::Off => "off; the others upgrade it when it returns".into(),
-            Self::Block(why) => format!("left out: {why}"),
+            Self::Block(reason) => format!("left out: {reason}"),
         }
     }
 
@@ -219,7 +219,7 @@ mod tests {
         };
         assert_eq!(description("1", "2", Phase::Ready, false), "has 2 already, and is ready");
         assert_eq!(description("1", "2", Phase::Ready, true), "1 -> 2");
-        assert_eq!(description("1", "2", Phase::Failed { why: "x".into() }, false), "1 -> 2");
+        assert_eq!(description("1", "2", Phase::Failed { reason: "x".into() }, false), "1 -> 2");
         assert_eq!(description("2", "2", Phase::Done, false), "up to date");
         assert_eq!(description("2", "3", Phase::Ready, false), "2 -> 2", "this withdraws the staged one");
     }
@@ -262,9 +262,9 @@ mod tests {
             outcome(2, &[("salon", in_phase("2", Phase::Done)), ("cave", in_phase("2", phase))].into())
         };
         assert_eq!(with(Phase::Done), Outcome::Done);
-        assert_eq!(with(Phase::Returning { why: "x".into() }), Outcome::Open);
+        assert_eq!(with(Phase::Returning { reason: "x".into() }), Outcome::Open);
         assert_eq!(
-            with(Phase::Failed { why: "x".into() }),
+            with(Phase::Failed { reason: "x".into() }),
             Outcome::Failed("version 2 failed on cave (x)".into())
         );
         assert_eq!(outcome(1, &BTreeMap::new()), Outcome::Open);

@@ -69,7 +69,7 @@ pub enum Step {
 /// Why a member gives the switch up. It names members or services.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GiveUp {
-    FailedOn { member: String, why: String },
+    FailedOn { member: String, reason: String },
     DroppedOut(String),
     TieBreakerStays,
     StillRunning(Vec<String>),
@@ -79,7 +79,7 @@ pub enum GiveUp {
 impl std::fmt::Display for GiveUp {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::FailedOn { member, why } => write!(f, "{member} has given up: {why}"),
+            Self::FailedOn { member, reason } => write!(f, "{member} has given up: {reason}"),
             Self::DroppedOut(member) => write!(f, "{member} no longer takes part"),
             Self::TieBreakerStays => f.write_str("the tie-breaker was not disarmed in time"),
             Self::StillRunning(services) => write!(f, "{} did not stop in time", listed(services)),
@@ -237,8 +237,8 @@ impl Planner<'_> {
 
     fn failure_elsewhere(&self) -> Option<GiveUp> {
         self.other_participants().find_map(|(id, member)| {
-            let why = self.progress(member)?.phase.failure()?.to_owned();
-            Some(GiveUp::FailedOn { member: self.name(id), why })
+            let reason = self.progress(member)?.phase.failure()?.to_owned();
+            Some(GiveUp::FailedOn { member: self.name(id), reason })
         })
     }
 

@@ -22,11 +22,11 @@ fn service(name: &str) -> ServiceName {
 }
 
 fn failed() -> Phase {
-    Phase::Failed { why: "x".into() }
+    Phase::Failed { reason: "x".into() }
 }
 
 fn returning() -> Phase {
-    Phase::Returning { why: "x".into() }
+    Phase::Returning { reason: "x".into() }
 }
 
 /// Salon's view of a home of three that runs mail and a calendar, with all members in one phase.
@@ -238,7 +238,7 @@ fn a_trial_ends_with_its_time_or_with_another_members_failure() {
     trial().after_s(31).with(|_, observed| observed.slowness = 2).leads_to(Step::Wait);
     trial()
         .member(3, Some(returning()))
-        .leads_to(Step::GoBack(GiveUp::FailedOn { member: "cave".into(), why: "x".into() }));
+        .leads_to(Step::GoBack(GiveUp::FailedOn { member: "cave".into(), reason: "x".into() }));
 }
 
 #[test]
