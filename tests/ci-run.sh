@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 mkdir -p "$dir/cargo/bin" "$dir/tree/.ci"
-cp .ci/run "$dir/tree/.ci/"
+sed 's/^turns=.*/turns=5/' .ci/run >"$dir/tree/.ci/run"
 cp Cargo.lock Cargo.toml "$dir/tree/"
 cat >"$dir/cargo/bin/make" <<'END'
 #!/bin/sh
@@ -45,6 +45,6 @@ part() { # the count of commits, the machine's cache, the target that fails
 is() { # what, the parts that ran, the expected ones
   [ "$(xargs <<<"$2")" = "$3" ] || { echo "$1 ran the parts $(xargs <<<"$2") instead of $3"; exit 1; }
 }
-is "new machines" "$(for commits in 28 29 30; do part $commits "new-$commits"; done)" "29 30 1"
-is "one machine" "$(for run in {1..32}; do part $((run > 30 ? 11 : 0)) one; done)" "$(seq -s ' ' 30) 1 2"
+is "new machines" "$(for commits in 3 4 5; do part $commits "new-$commits"; done)" "4 5 1"
+is "one machine" "$(for run in {1..7}; do part $((run > 5 ? 3 : 0)) one; done)" "1 2 3 4 5 1 2"
 is "a failing part" "$(part 5 one 'test TIER=long'; part 6 one; part 7 one)" "3 3 4"
