@@ -109,7 +109,26 @@ fn the_volume_of_a_services_image_outlives_its_radiator_and_takes_cp_and_run() -
         &["seed\none\ntwo"; 2].join("\n"),
     )?;
 
-    an_earlier_backup_is_restored_as_its_hint_says(&home, &first)
+    an_earlier_backup_is_restored_as_its_hint_says(&home, &first)?;
+    a_stopped_service_gets_a_volume_for_its_first_such_folder(&home, &first)
+}
+
+fn a_stopped_service_gets_a_volume_for_its_first_such_folder(home: &Home, declared: &str) -> Result<()> {
+    let with_memo =
+        declared.replace("services:\n", "services:\n  memo: { build: ./apps/memo, init: true }\n");
+    write_project_file(home, "memo/Dockerfile", &DOCKERFILE.replace("VOLUME /db\n", ""))?;
+    home.apply(&with_memo)?;
+    await_output(home, "$T exec memo -- cat /db/rows", "seed")?;
+
+    shell(home, "$T stop memo")?;
+    write_project_file(home, "memo/Dockerfile", DOCKERFILE)?;
+    home.apply(&with_memo)?;
+    home.wait(180, "its volume", |status| status.volumes.iter().any(|volume| volume.name == "memo-unnamed"))?;
+    shell(home, "$T run memo sh -c 'echo imported >> /db/rows' && $T start memo")?;
+    await_output(home, "$T exec memo -- cat /db/rows", "seed\nimported")?;
+
+    // The volume `rows` stays, although nothing mounts it any more.
+    wait_until_replicated(home, 4)
 }
 
 fn an_earlier_backup_is_restored_as_its_hint_says(home: &Home, without_mount: &str) -> Result<()> {

@@ -6,6 +6,7 @@ use super::folders::{file_sources, make_mountable, subpath};
 use super::label::{FoundPart, LABEL_ONE_OFF};
 use super::plan::{AppPlan, PartPlan, display_name};
 use super::wiring::{PartWiring, wire_in_order};
+use crate::docker::inspect::Inspected;
 use crate::docker::lifecycle::{not_prepared, planned_mounts, require_all_mounted};
 use crate::docker::{Engine, EngineError, LABEL_HOME, LABEL_PART};
 use bollard::query_parameters::AttachContainerOptionsBuilder;
@@ -13,6 +14,7 @@ use serde_json::{Value, json};
 use std::net::Ipv4Addr;
 use std::path::Path;
 use thermidor_host::threads::blocking;
+use thermidor_model::ServiceName;
 use thermidor_model::spec::{Attachment, PartNetwork};
 
 impl Engine {
@@ -41,24 +43,14 @@ impl Engine {
             )));
         }
 
-        // The command's container would get other volumes of the engine, which go with it.
-        let rules = (self.layer_rules)(service);
-        let mut engine_volumes = parts.iter().flat_map(|part| part.inspected.engine_volumes());
-        if plan.is_service()
-            && let Some(own) = engine_volumes.find(|own| !rules.is_disposable(Path::new(&own.path)))
-        {
-            return Err(EngineError::Unfit(format!(
-                "{service} has no volume for {} yet, so the command would not see that data: use `thermidor exec \
-                 {service}` while it runs",
-                own.path
-            )));
-        }
-
         self.ready_volume(plan, name, &app, &parts).await?;
         let id = self.create_one_off(plan, name, &with_command(part, command), epoch, &parts).await?;
 
         let starting = async {
             let found = self.inspect_named(&id).await?.ok_or_else(|| not_prepared(&shown))?;
+            if plan.is_service() {
+                self.refuse_engine_volumes(service, &found)?;
+            }
             let binds = planned_mounts(&found)?;
             let files = file_sources(plan);
             require_all_mounted(service, &binds)?;
@@ -94,6 +86,21 @@ impl Engine {
             tracing::warn!(%service, "the container of a one-off command stays: {e}");
         }
         started
+    }
+
+    /// Fails if a command's container has a volume of the engine. It lacks the service's data, and goes with the
+    /// container.
+    fn refuse_engine_volumes(&self, service: &ServiceName, container: &Inspected) -> Result<(), EngineError> {
+        let rules = (self.layer_rules)(service);
+        let volumes = container.engine_volumes();
+        let Some(own) = volumes.iter().find(|own| !rules.is_disposable(Path::new(&own.path))) else {
+            return Ok(());
+        };
+        Err(EngineError::Unfit(format!(
+            "{service} has no volume for {} yet, so the command would neither see nor keep data there: start it, and \
+             use `thermidor exec {service}`",
+            own.path
+        )))
     }
 
     async fn create_one_off(

@@ -81,7 +81,7 @@ impl Carry {
 
     /// Whether the data is that of the engine's volumes, which replaces the files of the image.
     pub(in crate::docker) fn is_of_volumes(&self) -> bool {
-        !self.aside.volumes.is_empty()
+        self.aside.is_of_volumes()
     }
 
     /// Copies the data into the folders. That of a layer goes over what the image has put there.

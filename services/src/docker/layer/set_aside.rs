@@ -78,6 +78,11 @@ impl SetAside {
         }
     }
 
+    /// Whether these are the files of the engine's volumes, and still wait for a container.
+    pub fn is_of_volumes(&self) -> bool {
+        !self.volumes.is_empty()
+    }
+
     /// The path of the copy of what the container had at `path`.
     pub fn path_of(&self, path: &str) -> PathBuf {
         inside(&self.folder.join(FILES), Path::new(path))

@@ -113,14 +113,12 @@ async fn an_own_volume_is_handed_on_while_the_home_has_no_volume_for_it() {
     run_as_released(&fixture, &plan).await;
     assert_eq!(run(&fixture, &changed("b"), 4).await, 2);
 
-    let present = crate::engine::planned(&changed("b"));
-    let one_off = fixture.engine.start_one_off(&present, "", &UserCommand::default(), 4, || true).await;
-    assert!(one_off.is_err_and(|e| e.to_string().contains("no volume for /kept yet")));
-
     // This container gets the files, but its lease ends before it starts.
     let planned = crate::engine::planned(&changed("c"));
     assert_eq!(fixture.engine.prepare(&planned).await, Readiness::Ready);
     fixture.engine.start_leased_part(&planned, "", 5, || false).await.unwrap_err();
+    let one_off = fixture.engine.start_one_off(&planned, "", &UserCommand::default(), 5, || true).await;
+    assert!(one_off.is_err_and(|e| e.to_string().contains("no volume for /kept yet")));
 
     assert_eq!(run(&fixture, &changed("d"), 6).await, 3);
     assert_eq!(run(&fixture, &with_volume(&fixture, &plan), 7).await, 4);

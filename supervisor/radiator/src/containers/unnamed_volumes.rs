@@ -51,10 +51,20 @@ pub(crate) fn unreplicated(observed: &Observed, spec: &ServiceSpec, service: &Se
     own.filter(|own| spec.lacks_volume_at(&own.path)).cloned().collect()
 }
 
-/// Whether a person has stopped a service that may have data. After an upgrade the home may not know which radiator has
-/// the newest, until the service starts again.
-fn is_stopped_after_a_run(state: &State, service: &ServiceName) -> bool {
-    state.overrides.stopped.contains(service) && state.services.get(service).is_some_and(|it| it.epoch > 0)
+/// Whether a stopped service may have newer data in a volume of another radiator's engine. After an upgrade the home
+/// knows where a service has last run only once all radiators have been on, or the service has started again.
+fn may_have_data_elsewhere(observed: &Observed, state: &State, service: &ServiceName) -> bool {
+    let has_run = state.services.get(service).is_some_and(|placed| placed.epoch > 0);
+    if !has_run || !state.overrides.stopped.contains(service) {
+        return false;
+    }
+
+    // Without such data here, the image that it has run with declares no volume.
+    let is_in_container =
+        observed.container(service).is_some_and(|seen| !seen.status.main().unkept.is_empty());
+    let is_set_aside =
+        observed.data_set_aside().iter().any(|aside| aside.service == *service && aside.is_of_volumes());
+    is_in_container || is_set_aside || !state.last_runs.contains_key(service)
 }
 
 /// Whether the data of another service that is active on this radiator has a volume, and has not been copied into it yet.
@@ -120,7 +130,10 @@ impl Containers {
         folders.retain(|folder| spec.lacks_volume_at(folder));
         let has_run_elsewhere =
             state.last_runs.get(service).is_some_and(|last| last.radiator != self.node.id());
-        if has_run_elsewhere || is_stopped_after_a_run(&state, service) || folders.is_empty() {
+        if has_run_elsewhere
+            || folders.is_empty()
+            || may_have_data_elsewhere(&self.shared.lock(), &state, service)
+        {
             return Ok(None);
         }
 
@@ -248,6 +261,7 @@ mod tests {
     use super::*;
     use crate::observed::ObservedContainer;
     use std::fs::{self, File};
+    use thermidor_model::layer::LastRun;
     use thermidor_model::testing::{declare, done, mail, plain_service, serving_home};
     use thermidor_services::docker::ContainerStatus;
 
@@ -265,6 +279,30 @@ mod tests {
 
         assert!(measure_in(data_folder.path()).unwrap() >= size);
         assert!(matches!(measure_in(elsewhere.path()), Err(NotAdded::NoRoom(needed)) if needed > 2 * size));
+    }
+
+    #[test]
+    fn a_stopped_service_with_data_in_the_engine_gets_its_volume_only_once_it_starts() {
+        let observed = |unkept: Vec<OwnVolume>| {
+            let status = ContainerStatus { unkept, ..ContainerStatus::new(mail(), "1".into()) };
+            let mut observed = Observed::default();
+            observed.assume_containers(
+                [(mail(), ObservedContainer { status, is_current: false, awaits_image: false })].into(),
+            );
+            observed
+        };
+        let with_data = observed(vec![OwnVolume { source: "/var/lib/docker".into(), path: "/db".into() }]);
+        let without_data = observed(Vec::new());
+        let waits = |state: &State| {
+            [&with_data, &without_data].map(|observed| may_have_data_elsewhere(observed, state, &mail()))
+        };
+
+        let mut state = serving_home(3, 1);
+        assert_eq!(waits(&state), [false, false]);
+        state.overrides.stopped.insert(mail());
+        assert_eq!(waits(&state), [true, true], "no run is on record");
+        state.last_runs.insert(mail(), LastRun { radiator: 1, since_epoch: 1, former_epoch: 0 });
+        assert_eq!(waits(&state), [true, false]);
     }
 
     #[test]

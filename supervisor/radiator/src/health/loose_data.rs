@@ -189,8 +189,9 @@ fn set_aside_problem(aside: &SetAside, radiator: &str) -> Option<Problem> {
     let part = aside.part.as_ref().map(|part| format!("/{part}")).unwrap_or_default();
     let copy = format!("thermidor cp --archive {} {service}{part}:FOLDER", quote(&copies.join(".")));
     let hint = format!(
-        "give {service} a volume for these files, and copy them into it on {radiator} with `{copy}`. Look through all of \
-         {0} for other files that you need, and only then run `rm -r {0}` there",
+        "give {service} a volume for these files if it has none, and copy them into it on {radiator} with `{copy}`, which \
+         replaces files of the same names. Look through all of {0} for other files that you need, and only then run \
+         `rm -r {0}` there",
         quote(&aside.folder)
     );
     Some(Problem::new(ProblemCode::FilesKept, text).about(service).advise(". ", hint).without_command())
