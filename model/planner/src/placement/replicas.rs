@@ -263,8 +263,8 @@ impl DeclaredVolume<'_> {
         self.is_allowed(node) && !self.view.state.is_powered_off(node)
     }
 
-    /// Whether this is a new unnamed volume into which the service's data has yet to be copied, which happens before
-    /// its next start. A second replica would let a failover start the service without that data.
+    /// Whether this is a new volume that may have yet to get the data of the service's former container, which happens
+    /// before its next start. A second replica would let a failover start the service without that data.
     fn awaits_former_data(&self) -> bool {
         let state = self.view.state;
         let service = self.service();
@@ -273,7 +273,7 @@ impl DeclaredVolume<'_> {
 
         let has_only_first_replica =
             volume.set_version == 1 && volume.replicas.contains_key(&last_run.radiator);
-        if self.spec.unnamed_volume() != Some(self.name) || !has_only_first_replica {
+        if !has_only_first_replica {
             return false;
         }
         // The service would wait for the replica, and the replica for the service.

@@ -1,8 +1,9 @@
 //! Services whose containers have data outside their volumes.
 
 use super::fixture::*;
-use thermidor_model::Command;
 use thermidor_model::layer::{LastRun, LayerTie};
+use thermidor_model::spec::MountSpec;
+use thermidor_model::{Command, VolumeName};
 
 fn data() -> LayerTie {
     LayerTie::Data("/app/db".into())
@@ -66,12 +67,29 @@ fn after_a_stop_it_starts_where_its_latest_data_is() {
 #[test]
 fn a_new_unnamed_volume_has_one_replica_until_the_service_has_started_with_its_data() {
     let mut home = tied(data());
-    let replicas = |home: &Home| home.state.volumes["mail-unnamed"].replicas.len();
     let folders = ["/app/db".to_owned()].into();
     home.apply(Command::AddUnnamedFolders { service: mail(), folders, size_min_bytes: 1 << 30 });
+    assert_no_failover_during_the_copy(home, "mail-unnamed");
+}
+
+#[test]
+fn a_new_declared_volume_has_one_replica_until_the_service_has_started_with_its_data() {
+    let mut home = tied(data());
+    let mut spec = home.state.spec().unwrap().clone();
+    let name: VolumeName = "db".parse().unwrap();
+    let service = spec.services.get_mut(&mail()).unwrap();
+    let first = service.volumes[0].clone();
+    service.volumes.push(MountSpec { volume: name.clone(), path: "/app/db".into(), ..first.clone() });
+    spec.volumes.insert(name, spec.volumes[&first.volume].clone());
+    home.declare(spec);
+    assert_no_failover_during_the_copy(home, "db");
+}
+
+fn assert_no_failover_during_the_copy(mut home: Home, volume: &str) {
+    let replicas = |home: &Home| home.state.volumes[volume].replicas.len();
 
     // The data is copied after the activation, while no container runs.
-    while home.state.volumes["mail-unnamed"].active.is_none() {
+    while home.state.volumes[volume].active.is_none() {
         home.tick();
         assert!(replicas(&home) <= 1);
     }
