@@ -196,6 +196,11 @@ impl Observed {
         self.containers.get(service).is_some_and(|seen| seen.status.running)
     }
 
+    /// Whether the service's container is as declared, and has been started.
+    pub fn has_started_as_declared(&self, service: &ServiceName) -> bool {
+        self.containers.get(service).is_some_and(|seen| seen.is_current && seen.status.started_at.is_some())
+    }
+
     pub fn has_run_for(&self, service: &ServiceName, time: Duration) -> bool {
         self.is_running(service) && self.services.of(service).changed_at.is_some_and(|at| at.elapsed() > time)
     }

@@ -12,7 +12,6 @@ use crate::docker::{Engine, EngineError, LABEL_HOME, LABEL_PART};
 use bollard::query_parameters::AttachContainerOptionsBuilder;
 use serde_json::{Value, json};
 use std::net::Ipv4Addr;
-use std::path::Path;
 use thermidor_host::threads::blocking;
 use thermidor_model::ServiceName;
 use thermidor_model::spec::{Attachment, PartNetwork};
@@ -93,7 +92,7 @@ impl Engine {
     fn refuse_engine_volumes(&self, service: &ServiceName, container: &Inspected) -> Result<(), EngineError> {
         let rules = (self.layer_rules)(service);
         let volumes = container.engine_volumes();
-        let Some(own) = volumes.iter().find(|own| !rules.is_disposable(Path::new(&own.path))) else {
+        let Some(own) = volumes.iter().find(|own| own.is_kept(&rules)) else {
             return Ok(());
         };
         Err(EngineError::Unfit(format!(

@@ -61,7 +61,7 @@ impl Carry {
         binds.sort_by(|a, b| a.path.cmp(&b.path));
         for bind in binds.iter().filter(|bind| !bind.read_only) {
             let is_below = |file: &String| *file != bind.path && Path::new(file).starts_with(&bind.path);
-            if !aside.volumes.is_empty() && !aside.volumes.contains(&bind.path) {
+            if aside.is_of_volumes() && !aside.volumes.contains(&bind.path) {
                 continue;
             }
             // A person may have deleted the files, and left their record.
@@ -103,7 +103,7 @@ impl Carry {
             }
 
             let from = aside.path_of(&bind.path);
-            if aside.volumes.is_empty() {
+            if !aside.is_of_volumes() {
                 let top = Path::new(bind.subpath.as_deref().unwrap_or_default());
                 copy_tree(&from, &bind.host, top)?;
                 rustix::fs::syncfs(subpath::create_below(&bind.host, top)?)?;
@@ -121,7 +121,7 @@ impl Carry {
         // A folder that is not mounted goes on waiting: a failed update brings its image back, and a container that has
         // it in its own volume may be removed before it ever starts.
         aside.volumes.retain(|folder| self.binds.iter().all(|bind| bind.path != *folder));
-        aside.awaits_start = !aside.volumes.is_empty();
+        aside.awaits_start = aside.is_of_volumes();
         let is_handed_on =
             |file: &String| aside.handed_on.iter().any(|folder| Path::new(file).starts_with(folder));
         aside.is_passed_over = !aside.data.iter().all(is_handed_on);

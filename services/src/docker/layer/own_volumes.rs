@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use thermidor_host::durable_file::{make_dir, remove_dir_if_there};
 use thermidor_host::threads::blocking;
 use thermidor_model::ServiceName;
-use thermidor_model::layer::examples_of;
+use thermidor_model::layer::{LayerRules, examples_of};
 
 /// A file system has one inode for this many bytes, so no entry counts for less.
 const ENTRY_MIN_BYTES: u64 = 16 << 10;
@@ -29,6 +29,11 @@ pub struct OwnVolume {
 }
 
 impl OwnVolume {
+    /// Whether its files count as the service's data.
+    pub fn is_kept(&self, rules: &LayerRules) -> bool {
+        !rules.is_disposable(Path::new(&self.path))
+    }
+
     fn entries(&self) -> io::Result<Vec<LayerEntry>> {
         entries_below(&self.source, Path::new("/"), &|_| true)
     }
@@ -49,7 +54,7 @@ impl Engine {
     ) -> Result<(), EngineError> {
         let rules = (self.layer_rules)(service);
         let mut volumes = container.own_volumes();
-        volumes.retain(|own| !rules.is_disposable(Path::new(&own.path)));
+        volumes.retain(|own| own.is_kept(&rules));
         let is_unused = volumes.is_empty() && container.started_at().is_none();
         if self.is_trial || container.part().is_some() || is_unused {
             return Ok(());
@@ -94,7 +99,7 @@ impl Engine {
         let mut waiting =
             blocking(move || SetAside::all_in(&read)).await.map_err(|e| file_error("read", &folder, e))?;
         waiting.retain(|aside| {
-            aside.awaits_start && !aside.volumes.is_empty() && aside.handed_to.as_deref() != Some(id)
+            aside.awaits_start && aside.is_of_volumes() && aside.handed_to.as_deref() != Some(id)
         });
         if waiting.is_empty() {
             return Ok(());
@@ -102,7 +107,7 @@ impl Engine {
 
         let container = self.inspect_alone(id).await?.filter(|container| container.started_at().is_none());
         let mut volumes = container.map(|container| container.engine_volumes()).unwrap_or_default();
-        volumes.retain(|own| !rules.is_disposable(Path::new(&own.path)));
+        volumes.retain(|own| own.is_kept(&rules));
         let id = id.to_owned();
         let layer_lock = self.lock_layer(&id).await;
         let handed_on = blocking(move || {

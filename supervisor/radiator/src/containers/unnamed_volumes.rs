@@ -75,9 +75,7 @@ fn is_copy_pending(observed: &Observed, state: &State, node: NodeId, except: &Se
         let Some(volume) = spec.unnamed_volume().and_then(|volume| state.volumes.get(volume)) else {
             return false;
         };
-        let has_started =
-            observed.container(name).is_some_and(|seen| seen.is_current && seen.status.started_at.is_some());
-        volume.epoch == 0 || (volume.set_version == 1 && !has_started)
+        volume.epoch == 0 || (volume.set_version == 1 && !observed.has_started_as_declared(name))
     })
 }
 

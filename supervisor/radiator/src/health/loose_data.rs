@@ -55,7 +55,7 @@ fn tie(observed: &Observed, state: &State, node: NodeId, found: &ContainerStatus
     state.declared_service(service).filter(|spec| spec.recipe.is_none())?;
     let rules = state.layer_rules(service, node);
 
-    if let Some(own) = found.main().unkept.iter().find(|own| !rules.is_disposable(Path::new(&own.path))) {
+    if let Some(own) = found.main().unkept.iter().find(|own| own.is_kept(&rules)) {
         return Some(LayerTie::Data(own.path.clone()));
     }
 

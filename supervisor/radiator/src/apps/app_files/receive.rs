@@ -241,9 +241,7 @@ async fn handle_live_order(
 /// Whether a service's container here is as declared and has run, or its job has completed and will not run.
 fn has_started(containers: &Containers, service: &ServiceName) -> bool {
     let is_completed = containers.node.state().borrow().completed_services.contains(service);
-    let observed = containers.shared.lock();
-    is_completed
-        || observed.container(service).is_some_and(|seen| seen.is_current && seen.status.started_at.is_some())
+    is_completed || containers.shared.lock().has_started_as_declared(service)
 }
 
 /// Whether a service has a volume that takes the place of its unnamed one, or of files outside volumes.
