@@ -285,7 +285,9 @@ impl DeclaredVolume<'_> {
         let has_started = instance.zip(state.services.get(service)).is_some_and(|(instance, placed)| {
             instance.epoch == placed.epoch && (instance.running || instance.ended_by_itself)
         });
-        volume.epoch == 0 || (volume.active.is_some() && !has_started)
+        // An older volume has data of its own, which needs a replica most when its service can't start.
+        let is_first_activation = volume.epoch == 1 && volume.active.is_some();
+        volume.epoch == 0 || (is_first_activation && !has_started)
     }
 
     fn add_missing(&self) -> Option<Command> {

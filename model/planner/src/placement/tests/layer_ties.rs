@@ -85,6 +85,21 @@ fn a_new_declared_volume_has_one_replica_until_the_service_has_started_with_its_
     assert_no_failover_during_the_copy(home, "db");
 }
 
+#[test]
+fn an_older_volume_gets_its_second_replica_although_its_service_does_not_start() {
+    let mut home = tied(data());
+    let folders = ["/app/db".to_owned()].into();
+    home.apply(Command::AddUnnamedFolders { service: mail(), folders, size_min_bytes: 1 << 30 });
+    while home.state.volumes["mail-unnamed"].active.is_none() {
+        home.tick();
+    }
+
+    home.ended.insert(SALON);
+    home.state.volumes.get_mut("mail-unnamed").unwrap().epoch += 1;
+    home.run(2_000);
+    assert!(home.state.volumes["mail-unnamed"].replicas.len() > 1);
+}
+
 fn assert_no_failover_during_the_copy(mut home: Home, volume: &str) {
     let replicas = |home: &Home| home.state.volumes[volume].replicas.len();
 
