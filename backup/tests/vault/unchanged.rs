@@ -76,6 +76,9 @@ async fn no_backup_is_confirmed_that_the_vault_has_lost_or_that_is_not_its_last(
 
     // A radiator fails before it has recorded its backup.
     bob.message(7);
-    assert_eq!(scheduled(&bob, &first, 2).await.failure, None);
+    let later = scheduled(&bob, &first, 2).await;
+    assert_eq!(later.failure, None);
     assert_eq!(confirm(&bob, &first, 3).await, None);
+    let of_the_same_size = BackupRecord { stored_bytes: later.stored_bytes, ..first };
+    assert_eq!(confirm(&bob, &of_the_same_size, 3).await, None);
 }
