@@ -56,8 +56,12 @@ kill_the_daemon() {
 declare_filler() { # limit in watts
   sed -e "s/power: 250 }/power: 250, limit: $1, sensor: { command: { run: [ echo, '10' ] } }, comfort: { target: 25 } }/" \
     -e 's/^services:/filler: [ load ]\n&\n  spin: { image: "notes:1", heat: elastic, cpus: 0.3, command: [ sh, -c, "while :; do :; done" ] }/' \
-    home.yaml >filler.yaml
-  thermidor apply filler.yaml --yes
+    only-notes.yaml >home.yaml
+  thermidor apply home.yaml --yes
+}
+declare_only_notes() {
+  cp only-notes.yaml home.yaml
+  soon thermidor apply home.yaml --yes
 }
 quota_is() { grep -x "$1 100000" /sys/fs/cgroup/system.slice/*/"docker-$(docker inspect -f '{{.Id}}' thermidor.maison.spin).scope/../cpu.max"; }
 plain_load() { pgrep -f '^[^ ]*thermidor filler --load'; }
@@ -66,6 +70,7 @@ no_filler() { ! pgrep -af '^[^ ]*thermidor filler'; }
 
 make_heat() {
   local load
+  cp home.yaml only-notes.yaml
   declare_filler 1
   soon quota_is 10000
   declare_filler 250
@@ -78,7 +83,7 @@ make_heat() {
   systemctl stop thermidor
   patience=30 soon no_filler
   systemctl start thermidor
-  soon thermidor apply home.yaml --yes
+  declare_only_notes
   soon no_filler
   soon only_one_container
   is_whole
@@ -104,8 +109,8 @@ services:
     depends_on: [ clock ]
     stop_grace_period: 1s
 YAML
-  { cat home.yaml; echo 'apps: { pair: { compose: ./pair, size: 64m } }'; } >pair.yaml
-  thermidor apply pair.yaml --yes
+  echo 'apps: { pair: { compose: ./pair, size: 64m } }' >>home.yaml
+  thermidor apply home.yaml --yes
   soon app_ticks
   docker exec thermidor.maison.pair.clock /bin/busybox wget -qO- http://web/ticks | grep tick
   docker exec thermidor.maison.pair.clock /bin/busybox mount -t tmpfs none /dev/shm
@@ -148,7 +153,7 @@ the_guard_freezes_the_app() {
 
 remove_the_app() {
   systemctl start thermidor
-  soon thermidor apply home.yaml --yes
+  declare_only_notes
   soon only_one_container
   is_whole
   soon thermidor volume rm pair --yes
