@@ -7,7 +7,7 @@ dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 mkdir -p "$dir/cargo/bin" "$dir/tree/.ci"
 sed 's/^turns=.*/turns=5/' .ci/run >"$dir/tree/.ci/run"
-cp Cargo.lock Cargo.toml "$dir/tree/"
+cp --parents Cargo.lock Cargo.toml scripts/copy-libraries "$dir/tree/"
 cat >"$dir/cargo/bin/make" <<'END'
 #!/bin/sh
 echo "make $*${PART:+ of $PART}: $(ls target/debug/build 2>/dev/null | xargs)"
