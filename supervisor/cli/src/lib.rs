@@ -124,10 +124,10 @@ enum CliCommand {
     /// Manage the recovery kit: words on paper that recover the home.
     #[command(subcommand)]
     Kit(backups::kit::KitCommand),
-    /// Add mail, a search engine, jobs, or an app from a store.
+    /// Add a Compose project, mail, backups, or an app from a store.
     ///
-    /// It writes the service into home.yaml, applies that, and waits until it answers. An app also gets a folder with its
-    /// Compose file beside home.yaml. Add your own projects under `apps:` with `thermidor edit`.
+    /// It writes the service into home.yaml, applies that, and waits until it answers. An app from a store also gets a folder
+    /// with its Compose file beside home.yaml.
     Add(Box<change::add::AddArgs>),
     /// Show what a home.yaml would change, and change it.
     Apply(change::apply::ApplyArgs),
