@@ -16,6 +16,7 @@ mod first_project;
 mod friends_faults;
 mod gateway;
 mod heat_defaults;
+mod home_assistant;
 mod home_backup;
 mod host_path_volumes;
 mod hostile_input;
