@@ -33,6 +33,11 @@ pub enum DatabaseRefusal {
     OpenHere { path: PathBuf, engine: &'static str },
     #[error("{} belongs to a database ({engine}) that keeps some of its files in another folder", .path.display())]
     Split { path: PathBuf, engine: &'static str },
+    #[error(
+        "{} is a database ({engine}), and its file {} could not belong to a copy of that name",
+        .path.display(), .member.display()
+    )]
+    UnfitName { path: PathBuf, engine: &'static str, member: OsString },
 }
 
 /// One end of a copy: the file or folder that is copied, or the path that it gets.
@@ -236,6 +241,14 @@ impl Planner<'_, '_> {
             }
             (Some(copied), _) if copied.is_file() => {
                 let renamed = copied.names_if_called(new_name);
+                if let Some(member) = copied.sides[0].members.iter().find(|it| !renamed.contains_key(*it)) {
+                    let member = member.clone();
+                    anyhow::bail!(DatabaseRefusal::UnfitName {
+                        path: from.into(),
+                        engine: copied.engine(),
+                        member
+                    });
+                }
                 (copied, renamed)
             }
             (Some(database), _) => (database, [(name.to_owned(), new_name.to_owned())].into()),

@@ -65,6 +65,25 @@ fn a_database_is_copied_with_its_own_log_and_never_meets_another() {
 }
 
 #[test]
+fn a_new_name_that_would_leave_a_log_behind_is_refused() {
+    let ends = TwoEnds::new();
+    let there = ends.volume.join(DATA);
+    put(&there, "wiki.script", "SET DATABASE UNIQUE NAME HSQLDB\n".repeat(200));
+    put(&there, "wiki.log", "INSERT");
+    add_rows(&there.join("db"), 900, true);
+
+    // The name of the log would have 257 bytes.
+    for (from, to) in [("/mnt/0/wiki.script", "wiki.script.bak"), ("/mnt/0/db", &"a".repeat(253))] {
+        let refused = copy_out(&ends, from, to).unwrap_err();
+        assert!(matches!(refused.downcast_ref(), Some(DatabaseRefusal::UnfitName { .. })), "{refused}");
+        assert!(!ends.here.join(to).exists());
+    }
+
+    copy_out(&ends, "/mnt/0/wiki.script", ".").unwrap();
+    assert_eq!(fs::read_to_string(ends.here.join("wiki.log")).unwrap(), "INSERT");
+}
+
+#[test]
 fn a_new_database_arrives_whole_while_the_app_runs_wherever_the_line_breaks() {
     for breaks in (0..20).flat_map(|number| [(number, false), (number, true)]) {
         let ends = TwoEnds::new();

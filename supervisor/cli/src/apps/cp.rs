@@ -186,6 +186,7 @@ fn database_hint(refusal: &DatabaseRefusal, app: &ServiceName) -> String {
         DatabaseRefusal::Split { .. } => {
             "copy a folder that has both parts, or copy a dump that the database's own tools have made".into()
         }
+        DatabaseRefusal::UnfitName { .. } => "copy it into a folder, so that it keeps its name".into(),
         DatabaseRefusal::OpenHere { .. } => "close that program, or copy to another place".into(),
     }
 }
