@@ -4,9 +4,10 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
-import clients
-from clients import Memory
+import blog
+import mail
 from house import FLOATING, House, Machine
+from memory import Memory
 from patience import say, soon
 
 Status = dict[str, Any]
@@ -21,9 +22,9 @@ def status(house: House) -> Status:
     return dict(json.loads(house.running()[0].run("thermidor status -o json")))
 
 
-def active(house: House) -> Machine:
-    """The machine that runs mail."""
-    return next(house.machines[it["active"]] for it in status(house)["services"] if it["name"] == "mail")
+def active(house: House, service: str) -> Machine:
+    """The machine that runs a service."""
+    return next(house.machines[it["active"]] for it in status(house)["services"] if it["name"] == service)
 
 
 def placement(home: Status) -> dict[str, tuple[str, int]]:
@@ -43,6 +44,8 @@ def settled(house: House, services: Sequence[str]) -> Status:
     for volume in home["volumes"]:
         in_sync = {it["radiator"] for it in volume["replicas"] if it["in_sync"]}
         assert volume["service"] not in services or in_sync == on, f"{volume['name']} is in sync on {sorted(in_sync)}"
+    if home.get("tie_breaker") and len(members) == 3:
+        assert len(on) != 2 or home["tie_breaker"]["armed"], f"the tie-breaker is {home['tie_breaker']}"
     if home["address"]:
         assert home["address"]["holder"] == placement(home)["mail"][0], f"the address is {home['address']}"
     if len(home["radiators"]) == len(on):
@@ -59,10 +62,10 @@ def settled(house: House, services: Sequence[str]) -> Status:
 
 
 def compare(house: House, memory: Memory, home: Status) -> None:
-    clients.send(memory)
-    clients.letters(memory.address)
+    mail.send(memory)
+    mail.letters(memory.address)
     if "blog" in placement(home):
-        clients.write_post(memory, memory.address)
+        blog.upload(memory)
     for machine in house.running():
         name = radiator_name(machine)
         found = machine.run("docker ps --format '{{.Names}}' && ip -brief address show lan0").split()
@@ -75,10 +78,10 @@ def compare(house: House, memory: Memory, home: Status) -> None:
 
 
 def no_mail_is_lost(memory: Memory) -> None:
-    owed = memory.owed()
+    owed = memory.letters.owed()
 
     def all_are_delivered() -> None:
-        missing = owed - set(clients.letters(memory.address))
+        missing = owed - set(mail.letters(memory.address))
         assert not missing, f"the inbox lacks {sorted(missing)}"
 
     soon(all_are_delivered)
@@ -98,3 +101,5 @@ def agree(house: House, memory: Memory, services: Sequence[str] = ("mail", "blog
             say(f"a service has moved during the comparison: {error}")
     house.running()[0].type("thermidor status")
     no_mail_is_lost(memory)
+    if "blog" in services:
+        blog.no_photo_is_lost(memory)

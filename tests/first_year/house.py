@@ -3,6 +3,7 @@
 import os
 import shutil
 import signal
+import socket
 import subprocess
 import sys
 from collections.abc import Sequence
@@ -13,6 +14,7 @@ from patience import LIMIT_S, say, soon
 # The last number of each address.
 NUMBERS = {"salon": 15, "bureau": 16, "cave": 17, "bare": 18}
 FLOATING = "10.0.2.50"
+ROUTER = "10.0.2.2"
 USB_DEVICE = "/dev/vdd"
 USB_UUID = "0b5e55ed-0000-4000-8000-000000000001"
 # The end of each question, and its answer.
@@ -28,6 +30,7 @@ class Machine:
         self.name, self.folder = name, folder
         self.address = f"10.0.2.{NUMBERS[name]}"
         self.qemu: subprocess.Popen[bytes] | None = None
+        self.has_dead_disk = False
 
     def is_on(self) -> bool:
         return self.qemu is not None and self.qemu.poll() is None
@@ -45,6 +48,7 @@ class Machine:
             drives.append(f"{self.folder}/disks/usb,format=raw")
         # A flush need not reach the host's disk: its page cache outlives qemu.
         options = [word for drive in drives for word in ("-drive", f"file={drive},if=virtio,cache=unsafe")]
+        options += ["-monitor", f"unix:path={self.name}-monitor,abstract=on,server=on,wait=off"]
         options += ["-netdev", f"tap,id=lan,ifname={self.name},script=no,downscript=no"]
         options += ["-device", f"virtio-net-pci,netdev=lan,mac=52:54:00:00:00:{NUMBERS[self.name]}"]
         for log in "console", "output":
@@ -58,6 +62,36 @@ class Machine:
         say(f"{self.name} loses its power")
         self.qemu.kill()
         self.qemu.wait()
+
+    def tell_qemu(self, command: str) -> None:
+        """Gives qemu's monitor a command that prints nothing unless it fails."""
+        with socket.socket(socket.AF_UNIX) as monitor:
+            monitor.connect(f"\0{self.name}-monitor")
+            monitor.sendall(f"{command}\n".encode())
+            shown = b""
+            while shown.count(b"(qemu) ") < 2:
+                more = monitor.recv(4096)
+                assert more, f"the qemu of {self.name} has ended"
+                shown += more
+        # The lines are the greeting, the echo of the command, and the next prompt.
+        assert len(shown.split(b"\r\n")) == 3, shown
+
+    def set_link(self, is_up: bool) -> None:
+        say(f"the link of {self.name} goes {'up' if is_up else 'down'}")
+        self.tell_qemu(f"set_link lan {'on' if is_up else 'off'}")
+
+    def kill_disk(self) -> None:
+        """The machine keeps its power and its network, but each read and write of its system and its engine fails."""
+        say(f"the disk of {self.name} dies")
+        self.has_dead_disk = True
+        for drive in "virtio0", "virtio2":
+            self.tell_qemu(f"drive_del {drive}")
+
+    def replace_disk(self) -> None:
+        self.cut_power()
+        for disk in self.folder.glob(f"disks/{self.name}-*.qcow2"):
+            disk.unlink()
+        self.has_dead_disk = False
 
     def boot_id(self) -> str:
         if not self.is_on():
@@ -135,13 +169,13 @@ class House:
             run("mke2fs", "-q", "-t", "ext4", "-U", USB_UUID, self.disks / "usb", "4G")
         run("ip", "link", "set", "lo", "up")
         run("ip", "link", "add", "lan", "up", "address", "52:54:00:00:00:02", "type", "bridge", "mcast_snooping", "0")
-        run("ip", "address", "add", "10.0.2.2/24", "dev", "lan")
+        run("ip", "address", "add", f"{ROUTER}/24", "dev", "lan")
         for name in NUMBERS:
             run("ip", "tuntap", "add", name, "mode", "tap")
             run("ip", "link", "set", name, "master", "lan", "up")
 
     def running(self) -> list[Machine]:
-        return [machine for machine in self.machines.values() if machine.is_on()]
+        return [machine for machine in self.machines.values() if machine.is_on() and not machine.has_dead_disk]
 
     def switch_on(self, *names: str) -> None:
         for name in names:
@@ -150,13 +184,14 @@ class House:
             soon(self.machines[name].boot_id)
 
     def cut_power(self) -> None:
-        for machine in self.running():
-            machine.cut_power()
+        for machine in self.machines.values():
+            if machine.is_on():
+                machine.cut_power()
 
     def save(self, to: Path) -> None:
         """Copies all disks as of one moment, so that a start from them is one after a power cut."""
         for machine in self.running():
-            machine.run("sync --file-system / /var/lib/docker")
+            machine.run("sync")
         processes = [machine.qemu for machine in self.running() if machine.qemu]
         for process in processes:
             process.send_signal(signal.SIGSTOP)

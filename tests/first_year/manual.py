@@ -1,15 +1,24 @@
 """Reads commands and examples from the manual, so that a wrong page fails the test."""
 
 import re
+import subprocess
 from pathlib import Path
+
+# The commit of version 0.2.0, with which the year begins.
+RELEASE = "0377839c"
 
 
 class Section:
-    """The text of a page from one heading to the next."""
+    """The text of a page from one heading to the next, in today's manual or in that of a commit."""
 
-    def __init__(self, page: str, heading: str) -> None:
+    def __init__(self, page: str, heading: str, commit: str | None = None) -> None:
         self.name = f"`{heading}` in docs/{page}"
-        _, found, rest = Path("docs", page).read_text().partition(f"# {heading}\n")
+        if commit:
+            text = subprocess.check_output(["git", "show", f"{commit}:docs/{page}"], text=True)
+        else:
+            text = Path("docs", page).read_text()
+
+        _, found, rest = text.partition(f"# {heading}\n")
         assert found, f"there is no {self.name}"
         self.text = rest.split("\n##")[0]
         self.prose = re.sub(r"```.*?```", "", self.text, flags=re.S)

@@ -4,7 +4,9 @@ import time
 from collections.abc import Callable
 from typing import TypeVar
 
-LIMIT_S = 900
+LIMIT_S = 1800
+# How long a client waits for an answer.
+TIMEOUT_S = 120
 T = TypeVar("T")
 
 

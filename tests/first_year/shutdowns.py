@@ -92,7 +92,7 @@ def form_home(house: House) -> None:
     image = salon.run("docker save notes:1 | base64")
     for machine in house.running():
         machine.run("base64 --decode | docker load", image)
-        machine.run("apt-get install --yes ./*.deb")
+        machine.run("apt-get install --yes /media/package/*.deb")
 
     # Without KVM a machine needs about twenty times as long for everything.
     salon.type("thermidor init maison --slow 20")

@@ -1,0 +1,14 @@
+# The household's app. image_registry.py publishes its image.
+services:
+  web:
+    image: 10.0.2.2:5000/blog:latest
+    command: [ /bin/sh, /site/serve ]
+    restart: unless-stopped
+    stop_grace_period: 1s
+    ports: [ "8080:80" ]
+    volumes:
+      - ./site:/site:ro
+      - photos:/data
+
+volumes:
+  photos:
