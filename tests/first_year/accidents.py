@@ -45,7 +45,7 @@ def deleted_by_mistake(house: House, memory: Memory) -> None:
     assert letter in inbox and letter not in mail.letters(memory.address)
     salon.type(page.code("thermidor restore mail"))
 
-    # The row of this photo is in the database's log, and in no backup.
+    # The restore must keep this new photo, whose row is in no backup. The oldest one is deleted.
     blog.upload(memory)
     photo = min(memory.photos.owed())
     run = Section("guides/operate.md", "Stop, start and move a service").code("thermidor exec")

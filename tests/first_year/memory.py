@@ -23,7 +23,7 @@ class Ledger:
 
 @dataclass
 class Memory:
-    # Where clients connect, once there is mail.
+    # Where clients connect, once the blog runs.
     address: str = ""
     words: str = ""
     letters: Ledger = field(default_factory=Ledger)

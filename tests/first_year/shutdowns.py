@@ -1,16 +1,16 @@
 """Shuts the leader and a standby down in turn while a service writes: shutdowns.py FOLDER. tests/first-year.sh starts it."""
 
 import itertools
-import json
-import re
 import socket
 import sys
 import threading
 import time
 from pathlib import Path
 
-from agreement import Status
+from agreement import Status, status
+from chores import join
 from house import FLOATING, House, Machine
+from manual import Section
 from patience import say, soon
 
 SHUTDOWNS = 10
@@ -75,7 +75,7 @@ class Writer(threading.Thread):
 
 def wait_until_whole(house: House) -> Status:
     def whole() -> Status:
-        home: Status = json.loads(house.running()[0].run("thermidor status -o json"))
+        home = status(house)
         assert "survives the loss of any one radiator" in home["verdict"]["text"], home["verdict"]["text"]
         assert sum(replica["in_sync"] for replica in home["volumes"][0]["replicas"]) == 3, "a replica is behind"
         assert home["leader"] and home["services"][0]["state"] == "runs", "the service does not run"
@@ -97,8 +97,7 @@ def form_home(house: House) -> None:
     # Without KVM a machine needs about twenty times as long for everything.
     salon.type("thermidor init maison --slow 20")
     for name in NAMES[1:]:
-        [code] = re.findall(r"this code: (.+)", salon.type("thermidor invite"))
-        house.machines[name].type("thermidor join", [("in maison: ", code)])
+        join(house.machines[name], salon, Section("guides/operate.md", "Add a radiator"))
     salon.run("cat >home.yaml && thermidor apply --yes home.yaml", HOME_YAML)
 
 

@@ -1,4 +1,4 @@
-# The household's app. image_registry.py publishes its image.
+# The household's app. ../blog_image.py publishes its image.
 services:
   web:
     image: 10.0.2.2:5000/blog:latest
